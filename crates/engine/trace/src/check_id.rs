@@ -64,6 +64,18 @@ squall_system::named! {
 }
 
 impl HealthCheck {
+    /// Returns the position of this check's result among those that a run records.
+    #[must_use]
+    pub fn step(self) -> u8 {
+        match self {
+            HealthCheck::Service => 0,
+            HealthCheck::Membership => 1,
+            HealthCheck::Contents => 2,
+            HealthCheck::Upgrade => 3,
+            HealthCheck::Join => 4,
+        }
+    }
+
     /// Returns what the check tests, in words that need no glossary.
     #[must_use]
     pub fn subject(self) -> &'static str {

@@ -4,7 +4,7 @@
 //! hash are derived. Wrappers such as [`Maybe`] make a field optional or keep it out of the hash.
 
 use std::borrow::Cow;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::hash::{Hash, Hasher};
 use std::marker::PhantomData;
 
@@ -15,7 +15,7 @@ use squall_history::{CowStr, OpId, Outcome};
 use squall_system::{
     AdminRequest, ConfChange, ConfTransition, EffectKind, MessageKind, MessageName, MessageSummary,
     Named, NodeId, NodeSet, Op, OpKind, Output, RaftEventKind, RaftEventKinds, RaftVariation,
-    ReadPath, RequestId,
+    ReadPath, RequestId, hash_name,
 };
 
 use crate::json::LineSchema;
@@ -74,17 +74,7 @@ pub(crate) struct KindName {
 
 impl KindName {
     pub(crate) const fn new(text: &'static str) -> Self {
-        const FNV_OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
-        const FNV_PRIME: u64 = 0x0000_0100_0000_01b3;
-
-        let bytes = text.as_bytes();
-        let mut hash = FNV_OFFSET_BASIS;
-        let mut at = 0;
-        while at < bytes.len() {
-            hash = (hash ^ bytes[at] as u64).wrapping_mul(FNV_PRIME);
-            at += 1;
-        }
-        KindName { text, hash }
+        KindName { text, hash: hash_name(text) }
     }
 }
 
@@ -134,7 +124,7 @@ macro_rules! markers {
 }
 
 markers!(Number Flag Term Index Hex Text Name NameText Node Peer Nodes FaultRef OpRef ClientOp Request);
-markers!(StableName OpList KindList Texts Variations GroupList LinkList LogEntries Counts Flatten Nested);
+markers!(OpList KindList Texts Variations GroupList LinkList LogEntries Counts Flatten Nested);
 markers!(Sent SentTo Received MessageType SummaryFields OpFields AdminFields ViolationFields Facts);
 
 /// A string type that a field may have.
@@ -156,10 +146,6 @@ codecs! {
     for Hex: u64 => DigestText { |digest| DigestText(*digest), |wire| wire.0 }
     impl<T: StringType> for Text: T => String { |text| text.as_ref(), |wire| wire.into() }
     impl<T: Named> for Name: T => Word<T> { |value| Word(*value), |wire| wire.0 }
-    // The hash covers the name instead of the position, so variants can be added anywhere.
-    impl<T: Named> for StableName: T => Word<T> {
-        |value| Word(*value), |wire| wire.0, hash: value.value_name()
-    }
     for NameText: MessageName => String {
         |name| name.as_str(), |wire| MessageName::new(&wire).ok_or("a message name is empty")?
     }
@@ -188,7 +174,8 @@ codecs! {
     }
     for Texts: Vec<String> => Vec<String> { |texts| texts, |wire| wire }
     for Variations: Vec<RaftVariation> => Vec<Word<RaftVariation>> {
-        |list| map(list, |one| Word(*one)), |wire| map(wire, |one| one.0)
+        |list| map(list, |one| Word(*one)), |wire| map(wire, |one| one.0),
+        hash: list.iter().map(|one| one.name()).collect::<BTreeSet<_>>()
     }
     for GroupList: Vec<NodeSet> => Vec<NodeList> {
         |groups| map(groups, |group| NodeList(*group)), |wire| map(wire, |group| group.0)
@@ -690,11 +677,20 @@ struct SuccessWire {
 }
 
 /// Whether a compare-and-swap succeeded, or the value of a key, or null if the key is absent.
-#[derive(Hash, Serialize, Deserialize, JsonSchema)]
+#[derive(Serialize, Deserialize, JsonSchema)]
 #[serde(untagged)]
 enum Answer {
     Swapped(bool),
     Value(Option<Data>),
+}
+
+impl Hash for Answer {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        match self {
+            Answer::Swapped(swapped) => (const { hash_name("swapped") }, swapped).hash(state),
+            Answer::Value(value) => (const { hash_name("value") }, value).hash(state),
+        }
+    }
 }
 
 impl SuccessWire {

@@ -20,8 +20,8 @@ use crate::codec::{
     Fault, Flag, Flatten, HostTexts, KindTable, LogEntries, MaybeErrorText, MaybeFault, MaybeFlag,
     MaybeName, MaybeNode, MaybeNumber, MaybePeer, MaybeText, MessageType, Name, NativeName, Nested,
     Node, NonEmptyNodes, NonEmptyText, Number, OpAnnotations, OpFields, OpRef, Peer, Received,
-    ReportedHex, ReportedTerm, Request, Sent, SentTo, StableName, SummaryFields, Text, Texts,
-    Variations, ViolationFields, fields, first,
+    ReportedHex, ReportedTerm, Request, Sent, SentTo, SummaryFields, Text, Texts, Variations,
+    ViolationFields, fields, first,
 };
 use crate::exemption::AppliedExemption;
 use crate::fault::{FaultDetail, FaultKind};
@@ -509,7 +509,7 @@ events! {
             /// The fault ID. `f1` is the first fault in the run's fault schedule.
             fault: FaultId = Fault,
             /// The fault kind, as written in scenarios.
-            kind: FaultKind = StableName,
+            kind: FaultKind = Name,
             /// The targets and parameters of the fault.
             detail: Box<FaultDetail> = Flatten,
         },
@@ -518,7 +518,7 @@ events! {
             /// The fault ID. `f1` is the first fault in the run's fault schedule.
             fault: FaultId = Fault,
             /// The fault kind, as written in scenarios.
-            kind: FaultKind = StableName,
+            kind: FaultKind = Name,
         },
         /// A client invokes an operation.
         Invoke "op.invoke" {
@@ -674,7 +674,7 @@ fields! {
 }
 
 squall_system::named! {
-    /// A phase of a run. The variants are listed in chronological order.
+    /// A phase of a run.
     pub enum Phase {
         /// The fault phase: clients run the workload while Squall injects faults.
         Faults = "faults",
@@ -691,6 +691,27 @@ squall_system::named! {
         DurabilityCheck = "durability-check",
         /// The run has finished. This phase only appears in an event if the run is stopped early.
         Finished = "over",
+    }
+}
+
+impl Phase {
+    /// Returns whether a run in this phase has begun, or skipped, the phase `other`.
+    #[must_use]
+    pub fn has_reached(self, other: Phase) -> bool {
+        self.step() >= other.step()
+    }
+
+    /// Returns the position of this phase in a run.
+    fn step(self) -> u8 {
+        match self {
+            Phase::Faults => 0,
+            Phase::Probe => 1,
+            Phase::Recovery => 2,
+            Phase::FinalReads => 3,
+            Phase::FinalWrites => 4,
+            Phase::DurabilityCheck => 5,
+            Phase::Finished => 6,
+        }
     }
 }
 

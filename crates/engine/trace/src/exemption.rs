@@ -29,7 +29,6 @@ macro_rules! exemptions {
     };
 }
 
-// A trace's hash depends on the position of each exemption, so add new ones at the end.
 exemptions! {
     /// A node stops in response to a disk error.
     DiskErrorExit = "disk-error-exit",

@@ -1,6 +1,7 @@
 //! Structured descriptions of injected faults: their kinds, targets and parameters.
 
 use std::fmt;
+use std::hash::{Hash, Hasher};
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -103,7 +104,7 @@ fields! {
 }
 
 /// The value of a fault parameter.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize, JsonSchema)]
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(untagged)]
 pub enum FaultParameter {
     /// A numeric value. The parameter's name ends in the unit, as in `every_ns`.
@@ -118,6 +119,17 @@ pub enum FaultParameter {
         #[schemars(with = "crate::json::NodeList")]
         NodeSet,
     ),
+}
+
+impl Hash for FaultParameter {
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        match self {
+            FaultParameter::Number(number) => ("number", number).hash(state),
+            FaultParameter::Text(text) => ("text", text).hash(state),
+            FaultParameter::Flag(flag) => ("flag", flag).hash(state),
+            FaultParameter::Nodes(nodes) => ("nodes", nodes).hash(state),
+        }
+    }
 }
 
 pub(crate) struct SettingList;

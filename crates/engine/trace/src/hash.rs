@@ -4,8 +4,11 @@
 //! determinism and to confirm that a replay matches its trace. The hash is not cryptographic.
 //!
 //! A sweep hashes millions of events without ever writing them, so fields are hashed as integers,
-//! not as formatted text. The event kind is represented by a hash of its name, which means that
-//! adding or reordering kinds doesn't change existing run hashes.
+//! not as formatted text. The kind of an event, and the value of every enum in it, is represented by
+//! a hash of its name, so adding, removing or reordering variants doesn't change a run's hash. A
+//! derived `Hash` would cover the variant's position instead, so no enum in an event may use one.
+//!
+//! A new field does change the hash. Hashes are therefore only comparable within one build.
 
 use std::hash::Hasher;
 
@@ -23,6 +26,14 @@ impl RunHash {
     #[must_use]
     pub const fn new() -> Self {
         RunHash(0)
+    }
+
+    /// Returns the hash of a run with these `events`.
+    #[must_use]
+    pub fn of(events: &[Event]) -> Self {
+        let mut hash = RunHash::new();
+        events.iter().for_each(|event| hash.update(event));
+        hash
     }
 
     /// Feeds the next event into the hash.

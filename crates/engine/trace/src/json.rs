@@ -160,7 +160,7 @@ impl<T: Named> Word<T> {
 
 impl<T: Named> Hash for Word<T> {
     fn hash<H: Hasher>(&self, state: &mut H) {
-        state.write_u64(self.0.position());
+        state.write_u64(self.0.name_hash());
     }
 }
 

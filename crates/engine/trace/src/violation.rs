@@ -297,7 +297,7 @@ impl Violation {
             check.awaited_by().is_some()
                 || matches!(check.category(), CheckCategory::Liveness | CheckCategory::Assertion)
         });
-        let position = consequence.map(|check| check as usize);
+        let position = consequence.map(|check| (check.category(), check.name()));
         (self.status != Status::New, self.status.known_as().is_some(), position)
     }
 }

@@ -109,7 +109,7 @@ pub use id::{ClientId, Nanos, NodeId, NodeSet, RequestId, Timer};
 pub use input::Input;
 pub use memory::{MemoryLimit, MemoryUsage};
 pub use model::{Model, ModelCall};
-pub use names::Named;
+pub use names::{Named, hash_name};
 pub use op::{Op, OpKind, OpKinds, Output, OutputKind};
 pub use overrides::ConfigOverrides;
 pub use raft_event::{EntryKind, RaftEvent, RaftEventKind, RaftEventKinds, ReadPath, Role};

@@ -12,14 +12,31 @@ pub trait Named: Copy + Eq + Sized + 'static {
     /// Returns the variant's name.
     fn value_name(self) -> &'static str;
 
-    /// Returns the variant's zero-based position in the declaration.
-    fn position(self) -> u64;
+    /// Returns a hash of the variant's name, which represents it in the run hash.
+    fn name_hash(self) -> u64;
+}
+
+/// Returns the FNV-1a hash of a name. Callers evaluate it at compile time, so that hashing a name
+/// during a run costs as little as hashing a number.
+#[doc(hidden)]
+#[must_use]
+pub const fn hash_name(name: &str) -> u64 {
+    const FNV_OFFSET_BASIS: u64 = 0xcbf2_9ce4_8422_2325;
+    const FNV_PRIME: u64 = 0x0000_0100_0000_01b3;
+
+    let bytes = name.as_bytes();
+    let mut hash = FNV_OFFSET_BASIS;
+    let mut at = 0;
+    while at < bytes.len() {
+        hash = (hash ^ bytes[at] as u64).wrapping_mul(FNV_PRIME);
+        at += 1;
+    }
+    hash
 }
 
 /// Declares a fieldless enum with a name for each variant, and implements [`Named`] for it.
 ///
-/// Names are written to traces, so they must not change. Positions are part of the trace hash, so
-/// add new variants at the end.
+/// Names are written to traces, so they must not change.
 #[macro_export]
 macro_rules! named {
     ($(#[$about:meta])* pub enum $Type:ident {
@@ -54,8 +71,8 @@ macro_rules! named {
             }
 
             #[inline]
-            fn position(self) -> u64 {
-                self as u64
+            fn name_hash(self) -> u64 {
+                match self { $($Type::$Value => const { $crate::hash_name($name) },)* }
             }
         }
     };

@@ -44,7 +44,7 @@ impl PhaseState {
 
     /// Advances to `phase`. Panics if it precedes the current phase.
     pub(crate) fn enter(&mut self, phase: Phase) {
-        assert!(phase >= self.phase, "cannot enter {phase:?} after {:?}", self.phase);
+        assert!(phase.has_reached(self.phase), "cannot enter {phase:?} after {:?}", self.phase);
         self.phase = phase;
     }
 

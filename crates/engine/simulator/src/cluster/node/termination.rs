@@ -254,7 +254,7 @@ impl SimNode {
     /// Handles the timeout of a graceful stop. Once the faults are healed, the recovery decides whether
     /// the node still has a reason to be slow.
     pub(super) fn stop_timed_out(&mut self, world: &mut World<'_>) {
-        if world.phases.phase() < Phase::Recovery {
+        if !world.phases.phase().has_reached(Phase::Recovery) {
             self.kill_if_stopping(world);
         }
     }

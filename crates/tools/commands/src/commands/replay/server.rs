@@ -78,7 +78,7 @@ impl<'a> Stop<'a> {
             return Err(CommandError::bad_input("a core file needs a node; choose one with --on"));
         }
 
-        let hash = hash_of(&self.events[..=self.position]);
+        let hash = RunHash::of(&self.events[..=self.position]);
         let request =
             CoreRequest { node: self.machine, seq, hash, directory: Path::new(CORES_DIRECTORY) };
         for core in
@@ -119,7 +119,7 @@ impl<'a> Stop<'a> {
         let (report, output) = result.map_err(CommandError::bad_input)?;
 
         let Some(start) = events.iter().position(is_command_start) else { return Ok(None) };
-        if self.events.get(..start).map(hash_of) != Some(hash_of(&events[..start])) {
+        if self.events.get(..start).map(RunHash::of) != Some(RunHash::of(&events[..start])) {
             return Ok(None);
         }
 
@@ -207,10 +207,4 @@ pub(super) fn is_command_start(event: &Event) -> bool {
 
 fn print_detail(about: &str, text: &str) {
     output::eprint_unwrapped(detail(about, text).trim_end());
-}
-
-fn hash_of(events: &[Event]) -> RunHash {
-    let mut hash = RunHash::new();
-    events.iter().for_each(|event| hash.update(event));
-    hash
 }
