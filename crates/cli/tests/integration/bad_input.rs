@@ -121,12 +121,9 @@ fn corrupt_trace_is_rejected_with_line_number() {
     assert_rejected(&tmp, &result, &["bad.jsonl", "line ", "truncated"], &files);
 
     let mut flipped = whole.clone();
-    // Change the time of an event, because descriptive fields such as `contents` aren't hashed.
     let half = whole.len() / 2;
-    let field = br#","t":"#;
-    let offset = whole[half..].windows(field.len()).position(|bytes| bytes == field);
-    let digit = half + offset.expect("the trace contains a time") + field.len() + 3;
-    flipped[digit] ^= 1;
+    let line_break = whole[half..].iter().position(|byte| *byte == b'\n').expect("there are lines");
+    flipped[half + line_break + 1] ^= 1;
     tmp.write("bad.jsonl", &flipped);
     let result = tmp.run(&["replay", "bad.jsonl"]);
     assert_rejected(&tmp, &result, &["bad.jsonl", "line "], &files);

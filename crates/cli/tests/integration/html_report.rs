@@ -1,6 +1,17 @@
 //! Tests of HTML reports, both those saved with a failure and those written by `squall report`.
 
+use base64::Engine;
+use serde_json::Value;
+
 use crate::test_dir::TestDir;
+
+/// Returns the data that a report displays.
+pub(crate) fn embedded_data(page: &str) -> Value {
+    let (_, rest) = page.split_once(r#"type="application/octet-stream">"#).expect("a report");
+    let (encoded, _) = rest.split_once('<').expect("the element ends");
+    let compressed = base64::prelude::BASE64_STANDARD.decode(encoded).expect("base64");
+    serde_json::from_reader(flate2::read::GzDecoder::new(&*compressed)).expect("compressed JSON")
+}
 
 #[test]
 fn failure_saves_report_next_to_trace() {

@@ -14,6 +14,7 @@ mod columns;
 mod corpus;
 mod debugging;
 mod detection;
+mod foreign_traces;
 mod help;
 mod html_report;
 mod init;

@@ -116,6 +116,8 @@ pub struct ImportedHistory {
     pub keyed: bool,
     /// The events of Jepsen's nemesis, in file order. They don't affect the verdict.
     pub nemesis: Vec<NemesisEvent>,
+    /// A sentence about the lines of a trace that could not be read, if there are any.
+    pub unknown_lines: Option<String>,
 }
 
 /// An event that Jepsen's nemesis logged. It normally logs each action twice: when it begins, and
@@ -190,7 +192,7 @@ pub fn detect_format(bytes: &[u8]) -> Result<HistoryFormat, HistoryFileError> {
         return Err(HistoryFileError::whole_file(what));
     }
 
-    if first.starts_with("{\"squall\":\"trace\"") {
+    if first.starts_with("{\"squall\":\"trace\"") || starts_with_trace_header(bytes) {
         return Ok(HistoryFormat::Trace);
     }
     if first.starts_with("{\"") {
@@ -221,6 +223,13 @@ pub fn detect_format(bytes: &[u8]) -> Result<HistoryFormat, HistoryFileError> {
         "unrecognized history format: expected a Squall trace or history, Jepsen's \
              history.edn, history.txt or jepsen.log, or Porcupine's JSON or key-value format",
     ))
+}
+
+/// Returns whether the first JSON value in `bytes` is the header of a trace, however it is spelled.
+fn starts_with_trace_header(bytes: &[u8]) -> bool {
+    let mut objects = serde_json::Deserializer::from_slice(bytes).into_iter();
+    let first: Option<serde_json::Map<_, _>> = objects.next().and_then(Result::ok);
+    first.is_some_and(|fields| fields.get("squall").is_some_and(|kind| kind == "trace"))
 }
 
 /// Returns whether a file of EDN lines with string keys comes from Porcupine's key-value tests, in
@@ -274,7 +283,15 @@ impl ImportedHistory {
     #[must_use]
     pub fn from_recorded(history: History, format: HistoryFormat) -> ImportedHistory {
         let model = HistoryModel::infer(&history);
-        ImportedHistory { history, format, model, timed: true, keyed: true, nemesis: Vec::new() }
+        ImportedHistory {
+            history,
+            format,
+            model,
+            timed: true,
+            keyed: true,
+            nemesis: Vec::new(),
+            unknown_lines: None,
+        }
     }
 
     /// Wraps the history in a JSON file, whose values `encoder` has encoded.
@@ -293,7 +310,15 @@ impl ImportedHistory {
         if let Some(text) = &hints.initial {
             history.initial = model.parse_initial(text, encoder)?;
         }
-        Ok(ImportedHistory { history, format, model, timed, keyed: true, nemesis: Vec::new() })
+        Ok(ImportedHistory {
+            history,
+            format,
+            model,
+            timed,
+            keyed: true,
+            nemesis: Vec::new(),
+            unknown_lines: None,
+        })
     }
 
     /// Applies the initial value in `hints`, if there is one, to a [recorded](Self::from_recorded)

@@ -64,6 +64,7 @@ impl Plan {
             build,
             trial: None,
             settings: BTreeMap::new(),
+            stale_run_id: None,
         }
     }
 

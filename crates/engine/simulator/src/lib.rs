@@ -47,7 +47,7 @@ pub use nemesis::members::{ClusterMembers, admin_requests_for as membership_step
 pub use nemesis::{UNRECOGNIZED_ERROR, describe_admin_request, resolve_target, unavailable_nodes};
 pub use plan::contract::{EffectivePlan, UnsupportedFeature};
 pub use plan::{PlannedOp, build_plan, planned_operations};
-pub use protocol::check_raft_event;
+pub use protocol::{check_raft_event, check_stored_event};
 pub use provisional::Provisional;
 pub use recorder::checks::{all_checks, all_signatures, check_events};
 pub use recorder::counters::Counters;

@@ -9,6 +9,7 @@ use squall_system::{
     Effect, FileKind, FilePath, Halt, HaltReason, Nanos, NodeId, NodeSet, NodeStatus, Output,
     OutputKind, RaftEvent, Reply, Request, RequestId, Response,
 };
+use squall_trace::{Event, EventKind};
 
 /// The maximum number of effects that a node may queue.
 pub(crate) const MAX_QUEUED_EFFECTS: usize = 1 << 20;
@@ -267,6 +268,34 @@ impl Bounds {
 pub fn check_raft_event(event: &RaftEvent, nodes: NodeId) -> Result<(), String> {
     let bounds = Bounds { nodes, events: i32::MAX as u64 };
     bounds.raft_event(event).map_err(|error| error.to_string())
+}
+
+/// Checks that an event from a file is within the bounds that every run keeps, on which the checks rely.
+///
+/// # Errors
+///
+/// Returns a sentence about the value that is out of range.
+pub fn check_stored_event(event: &Event) -> Result<(), String> {
+    /// A bound on the IDs of clients, far above the most that a scenario can have.
+    const MAX_CLIENT: u64 = 1 << 16;
+
+    let bounds = Bounds { nodes: NodeSet::MAX, events: event.seq };
+    let place = event.kind.name();
+    let subject = event.kind.subject();
+    if let Some(op) = subject.op.filter(|op| op.client > MAX_CLIENT) {
+        return Err(format!("{place} names the client c{}, which doesn't exist", op.client));
+    }
+
+    let ends = subject.message.into_iter().flat_map(|message| [message.from, message.to]);
+    let mut nodes = subject.node.into_iter().chain(ends);
+    let checked = nodes.try_for_each(|node| bounds.node_or_none(place, node));
+    let checked = checked.and_then(|()| match &event.kind {
+        EventKind::Raft { node, raft_event } => {
+            bounds.node(place, *node).and(bounds.raft_event(raft_event))
+        }
+        _ => Ok(()),
+    });
+    checked.map_err(|error| error.to_string())
 }
 
 /// Checks that a timer's name is not too long and, for a periodic timer, that its period is not too

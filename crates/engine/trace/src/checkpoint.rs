@@ -1,7 +1,7 @@
 //! Trace lines that are not events: checkpoints, log records and the footer.
 //!
-//! A checkpoint records the run hash so far, which lets a reader locate corruption. None of these
-//! lines contribute to the run hash, so a reader may skip them.
+//! A checkpoint records the run hash so far, which shows where two runs of one build have parted.
+//! None of these lines contribute to the run hash, so a reader may skip them.
 
 use std::collections::BTreeMap;
 
@@ -22,7 +22,7 @@ events! {
     /// A trace line that summarizes or annotates the events around it.
     #[derive(Clone, Debug, PartialEq, Eq)]
     Checkpoint {
-        /// The hash of all events up to this point, which lets a reader detect corruption.
+        /// The number and the hash of all events up to this point.
         Mark "mark" {
             /// The number of events before this line.
             events: u64 = Number,

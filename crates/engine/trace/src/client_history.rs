@@ -59,11 +59,13 @@ fn history_from_trace(
 
     let mut reader = open_trace(bytes).map_err(wrong)?;
     let mut builder = HistoryBuilder::new();
-    let mut lines = 1;
+    let mut first_unknown = None;
+    let mut unknown_count = 0;
     let mut memory = 0;
     for line in &mut reader {
         let line = line.map_err(wrong)?;
-        lines = line.number;
+        unknown_count += usize::from(line.unknown.is_some());
+        first_unknown = first_unknown.or(line.unknown);
         if let Some(event) = line.event
             && matches!(event.kind, EventKind::Invoke { .. } | EventKind::Return { .. })
         {
@@ -78,10 +80,10 @@ fn history_from_trace(
 
     if reader.is_truncated() {
         let missing = "the trace is truncated after this line: the footer is missing";
-        return Err(HistoryFileError::new(lines, missing.to_owned()));
+        return Err(HistoryFileError::new(reader.line_count(), missing.to_owned()));
     }
 
-    ImportedHistory::from_recorded(builder.finish(), HistoryFormat::Trace)
-        .resolve_initial_value(hints)
-        .map(Some)
+    let mut found = ImportedHistory::from_recorded(builder.finish(), HistoryFormat::Trace);
+    found.unknown_lines = first_unknown.map(|first| first.describe_all(unknown_count));
+    found.resolve_initial_value(hints).map(Some)
 }

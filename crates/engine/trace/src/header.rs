@@ -3,15 +3,21 @@
 use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
-use serde::{Deserialize, Serialize};
-use serde_json::Value;
+use serde::{Deserialize, Deserializer, Serialize};
+use serde_json::{Number, Value};
 use squall_system::Digest;
 
 use crate::hash::format_hash;
 use crate::json::{ClientText, FLAT, Line, NodeText, read};
 
-/// The trace format version that this build writes. It is the only version that it reads.
+/// The trace format version that this build writes.
 pub const TRACE_VERSION: &str = "7.0";
+
+/// Returns whether this build reads traces of a format `version`. A higher minor version only adds
+/// to the format, so the reader can keep what it doesn't know.
+pub(crate) fn is_readable_version(version: &str) -> bool {
+    matches!(version.split_once('.'), Some(("7", _)))
+}
 
 /// Identifies the binary that wrote a trace.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -64,6 +70,8 @@ pub struct TraceHeader {
     /// The value of each of a server's settings, for which the scenario only has a position.
     /// Informational only.
     pub settings: BTreeMap<String, String>,
+    /// The input hash in the file, if it doesn't match the inputs. See [`Self::verify`].
+    pub stale_run_id: Option<String>,
 }
 
 /// The first line of a trace.
@@ -98,6 +106,7 @@ struct Inputs {
     /// The scenario, with any command-line overrides applied.
     scenario: Value,
     /// The seed from which all random choices are derived.
+    #[serde(deserialize_with = "possibly_rounded")]
     seed: u64,
     /// The fault schedule and the randomly chosen parameters of this run.
     plan: Plan,
@@ -106,6 +115,12 @@ struct Inputs {
     /// The name of the bug that was injected into the nodes.
     #[serde(rename = "inject-bug", skip_serializing_if = "Option::is_none")]
     injected_bug: Option<String>,
+}
+
+/// Decodes a seed that a JSON tool may have turned into a float, such as `1.8446744073709552e+19`.
+fn possibly_rounded<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
+    let number = Number::deserialize(from)?;
+    Ok(number.as_u64().unwrap_or_else(|| number.as_f64().unwrap_or_default() as u64))
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -156,11 +171,26 @@ impl TraceHeader {
         Inputs { name, scenario, seed, plan, overrides, injected_bug }
     }
 
-    /// Parses a header and verifies its input hash.
+    /// Checks that the inputs are still those of the recorded run, before they are used to repeat it.
+    ///
+    /// # Errors
+    ///
+    /// Returns a message if the header was changed after it had been written.
+    pub fn verify(&self) -> Result<(), String> {
+        let Some(recorded) = &self.stale_run_id else { return Ok(()) };
+        Err(format!(
+            "the header no longer has the inputs of its run: its input hash is {}, but its \
+             contents hash to {}. Tools such as jq round large seeds, so use the original trace",
+            recorded.escape_debug(),
+            self.run_id()
+        ))
+    }
+
+    /// Parses a header.
     pub(crate) fn parse(line: &Value) -> Result<TraceHeader, String> {
         let HeaderWire { run, inputs, build, cluster, trial, settings, .. } = read(FLAT, line)?;
         let Inputs { name, scenario, seed, plan, overrides, injected_bug } = inputs;
-        let header = TraceHeader {
+        let mut header = TraceHeader {
             name,
             scenario,
             injected_bug,
@@ -173,14 +203,13 @@ impl TraceHeader {
             build,
             trial,
             settings,
+            stale_run_id: None,
         };
 
-        match header.run_id() {
-            found if found == run => Ok(header),
-            found => Err(format!(
-                "the header is corrupt: its input hash is {run}, but its contents hash to {found}"
-            )),
+        if header.run_id() != run {
+            header.stale_run_id = Some(run);
         }
+        Ok(header)
     }
 }
 

@@ -12,7 +12,7 @@
 //!   checked.
 //! * **Trace files.** A trace is a JSON Lines file: a [`TraceHeader`] with the inputs of the run,
 //!   one line per event, periodic [`Checkpoint`]s, and a [`TraceFooter`] with the verdict.
-//!   [`TraceWriter`] writes it, [`TraceReader`] reads and verifies it, and `trace_schema`
+//!   [`TraceWriter`] writes it, [`TraceReader`] reads those of any build, and `trace_schema`
 //!   describes it for programs in other languages.
 //! * **Inspection.** [`text`] formats events for display, a [`Query`] filters them, and
 //!   [`client_history`] extracts the client operations.
@@ -64,6 +64,7 @@ mod suggest;
 pub mod tally;
 pub mod text;
 pub mod trace_schema;
+mod unknown;
 pub mod verdict;
 pub mod violation;
 pub mod write;
@@ -90,6 +91,7 @@ pub use subject::{EventSubject, FaultId, MessageId, NO_FAULT};
 pub use suggest::closest_match;
 pub use tally::{Question, Tally, TestVerdict};
 pub use trace_schema::trace_schema;
+pub use unknown::UnknownLine;
 pub use verdict::{Inconclusive, InconclusiveCause, Verdict};
 pub use violation::{Status, Subject, Violation};
 pub use write::{CHECKPOINT_INTERVAL, TraceWriter, zstd_encoder};

@@ -154,6 +154,20 @@ impl Query {
         self.terms.iter().all(|term| matches(&term.test) == term.expected)
     }
 
+    /// Returns `true` if a line that this build doesn't know satisfies every condition in this filter.
+    #[must_use]
+    pub fn matches_unknown(&self, line: &crate::UnknownLine) -> bool {
+        let matches = |test: &Predicate| match test {
+            Predicate::Node(id) => line.node == Some(*id),
+            Predicate::Kind(family) => is_in_family(&line.kind, family),
+            Predicate::Number(Number::Seq, range) => range.contains(Some(line.events)),
+            Predicate::Number(Number::Time, range) => range.contains(Some(line.at)),
+            Predicate::Text(text) => line.format_line().to_lowercase().contains(text.as_str()),
+            _ => false,
+        };
+        self.terms.iter().all(|term| matches(&term.test) == term.expected)
+    }
+
     /// Returns the names of the event kinds that the filter's `k:` conditions allow.
     pub fn allowed_kinds(&self) -> impl Iterator<Item = &'static str> {
         KIND_NAMES.iter().copied().filter(|name| {

@@ -1,29 +1,31 @@
-//! Reading and verifying trace files.
+//! Reading trace files.
 //!
-//! The input is untrusted: it may be truncated, corrupt, written by another version, or not a trace
-//! at all.
+//! A trace is data. It may come from another build, may have been saved again by an editor or a JSON
+//! tool, and may be truncated or not a trace at all.
 //!
-//! * Lines are streamed and limited to [`MAX_LINE_BYTES`], so memory use doesn't depend on the
-//!   length of the trace.
-//! * Corruption is reported close to where it occurs. Each line must be byte for byte what this
-//!   build would write, and the hash of the events must match every checkpoint and the footer. The
-//!   hash doesn't cover annotations such as message names and contents, so corruption in them is
-//!   detected only in a compressed trace, which has a checksum.
+//! * Any spelling of a line's JSON is accepted.
+//! * A line with a kind, a field or a value that this build lacks is kept as an [`UnknownLine`].
+//! * The events must be numbered consecutively, so a missing or repeated one is an error. Their hashes
+//!   are not checked, because every build may hash differently. A compressed trace has a checksum.
 //! * A truncated trace can be read up to the point where it ends; see
 //!   [`TraceReader::is_truncated`].
+//! * Lines are streamed and limited to [`MAX_LINE_BYTES`], so memory use doesn't depend on the
+//!   length of the trace.
 
 use std::io::{BufRead, BufReader, Cursor, Read};
 use std::{fmt, io};
 
 use serde_json::{Map, Value};
+use squall_history::formats::strip_bom;
 
+use squall_system::Nanos;
 use squall_system::diagnostics::{LogRecord, Turn};
 
 use crate::checkpoint::{Checkpoint, TraceFooter};
 use crate::event::Event;
-use crate::hash::{RunHash, format_hash};
-use crate::header::{TRACE_VERSION, TraceHeader};
+use crate::header::{TRACE_VERSION, TraceHeader, is_readable_version};
 use crate::line::{parse_fields, parse_kind, write_line};
+use crate::unknown::UnknownLine;
 
 /// The maximum length of a line in a trace, in bytes.
 pub const MAX_LINE_BYTES: u64 = 16 * 1024 * 1024;
@@ -37,10 +39,13 @@ pub struct TraceLine {
     pub number: u64,
     /// The text of the line, without the trailing newline.
     pub text: String,
-    /// The event on this line, or `None` for a checkpoint, a log record or the footer.
+    /// The event on this line, if it has one that this build can read.
     pub event: Option<Event>,
     /// The log record on this line, if it has one.
     pub log: Option<LogRecord>,
+    /// The line as text, unless this build knows all of it. If only an additional field is unknown,
+    /// the line still has its `event` or `log`.
+    pub unknown: Option<Box<UnknownLine>>,
 }
 
 /// A trace that has been loaded into memory.
@@ -48,30 +53,25 @@ pub struct TraceLine {
 pub struct LoadedTrace {
     /// The inputs of the run.
     pub header: TraceHeader,
-    /// The events in order.
+    /// The events in order, without those that this build can't read.
     pub events: Vec<Event>,
     /// The log records in order. Empty unless logs were requested when the trace was recorded.
     pub logs: Vec<LogRecord>,
+    /// The lines that this build doesn't know, in order.
+    pub unknown: Vec<UnknownLine>,
     /// The result of the run, or `None` if the trace is truncated.
     pub footer: Option<TraceFooter>,
 }
 
-/// An iterator that parses and verifies the lines of a trace.
-///
-/// After an error in one line, iteration continues with the next line. It stops after an I/O error,
-/// an oversized line or data after the footer.
+/// An iterator that parses the lines of a trace. It stops after the first error.
 pub struct TraceReader<R> {
-    input: R,
+    lines: Lines<R>,
     header: TraceHeader,
-    number: u64,
+    /// The number of events so far, including unknown ones.
     events: u64,
-    /// The hash of the events read so far. It is set to `None` once a line can't be parsed, after
-    /// which checkpoints are no longer verified.
-    hash: Option<RunHash>,
-    verified: u64,
+    /// The time of the latest event.
+    now: Nanos,
     footer: Option<TraceFooter>,
-    /// The log record on the line that is being parsed.
-    log: Option<LogRecord>,
     is_truncated: bool,
     done: bool,
 }
@@ -83,26 +83,29 @@ impl<R: BufRead> TraceReader<R> {
     ///
     /// Returns an error if the input is not a trace, has an unsupported version, or has an invalid
     /// header.
-    pub fn new(mut input: R) -> Result<Self, TraceError> {
-        let mut line = Vec::new();
-        if let Err(error) = read_bounded_line(&mut input, &mut line) {
-            let cut = error.kind() == io::ErrorKind::UnexpectedEof;
-            return Err(if cut { error_at(1, TRUNCATED_HEADER) } else { io_error(1, &error) });
-        }
+    pub fn new(input: R) -> Result<Self, TraceError> {
+        let mut lines = Lines { input, start: 0, count: 0 };
+        let first = lines.read().map_err(|error| match error.kind() {
+            io::ErrorKind::UnexpectedEof => error_at(1, TRUNCATED_HEADER),
+            _ => io_error(1, &error),
+        })?;
 
-        let header = parse_header(&line)?;
+        let header = parse_header(&first)?;
         Ok(TraceReader {
-            input,
+            lines,
             header,
-            number: 1,
             events: 0,
-            hash: Some(RunHash::new()),
-            verified: 1,
+            now: 0,
             footer: None,
-            log: None,
             is_truncated: false,
             done: false,
         })
+    }
+
+    /// Returns the number of the last line that has been read completely.
+    #[must_use]
+    pub fn line_count(&self) -> u64 {
+        self.lines.count
     }
 
     /// Returns the header of the trace.
@@ -129,108 +132,107 @@ impl<R: BufRead> TraceReader<R> {
     /// # Errors
     ///
     /// Returns the first error in the remaining lines. Truncation is not an error.
-    pub fn read_all(mut self) -> Result<LoadedTrace, TraceError> {
+    pub fn read_all(&mut self) -> Result<LoadedTrace, TraceError> {
         let mut events = Vec::new();
         let mut logs = Vec::new();
-        for line in &mut self {
+        let mut unknown = Vec::new();
+        for line in &mut *self {
             let line = line?;
             events.extend(line.event);
             logs.extend(line.log);
+            unknown.extend(line.unknown.map(|line| *line));
         }
-        Ok(LoadedTrace { header: self.header, events, logs, footer: self.footer })
+
+        let header = self.header.clone();
+        Ok(LoadedTrace { header, events, logs, unknown, footer: self.footer.clone() })
     }
 
-    fn error(&mut self, column: Option<u64>, message: impl Into<String>) -> TraceError {
-        self.hash = None;
-        TraceError { line: self.number, column, message: message.into() }
-    }
+    /// Reads the next line. Returns `None` at the end of the input.
+    fn read_line(&mut self) -> Result<Option<TraceLine>, TraceError> {
+        let mut bytes = match self.lines.read() {
+            Ok(bytes) if bytes.is_empty() => return Ok(None),
+            Ok(bytes) => bytes,
+            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(None),
+            Err(error) => return Err(io_error(self.lines.start, &error)),
+        };
+        let number = self.lines.start;
+        if self.footer.is_some() {
+            return Err(error_at(number, "unexpected data after the footer"));
+        }
 
-    fn parse_and_verify(&mut self, text: String) -> Result<TraceLine, TraceError> {
-        let fields: Map<String, Value> = serde_json::from_str(&text).map_err(|error| {
-            let message = format!("expected a JSON object: {}", json_error_message(&error));
-            self.error(Some(error.column() as u64), message)
+        // A last line without a newline is truncated, unless it is complete JSON.
+        let is_whole = bytes.ends_with(b"\n");
+        if !is_whole && serde_json::from_slice::<Value>(&bytes).is_err() {
+            return Ok(None);
+        }
+
+        bytes.truncate(bytes.trim_ascii_end().len());
+        let text = String::from_utf8(bytes).map_err(|error| TraceError {
+            column: Some(error.utf8_error().valid_up_to() as u64 + 1),
+            ..error_at(number, "invalid UTF-8")
         })?;
+        let fields = serde_json::from_str(&text).map_err(|error| json_error(number, &error))?;
 
-        let line = &Value::Object(fields);
-        let event = match parse_kind(line) {
-            Ok(Some(checkpoint)) => self.checkpoint(checkpoint, &text).map(|()| None),
-            Ok(None) => self.event(line, &text).map(Some),
-            Err(problem) => Err(problem),
-        };
-        match event {
-            Ok(event) => Ok(TraceLine { number: self.number, text, event, log: self.log.take() }),
-            Err(message) => Err(self.error(None, message)),
-        }
+        let mut line = TraceLine { number, text, event: None, log: None, unknown: None };
+        self.interpret(&Value::Object(fields), &mut line)
+            .map_err(|message| error_at(number, message))?;
+        Ok(Some(line))
     }
 
-    fn event(&mut self, line: &Value, text: &str) -> Result<Event, String> {
-        self.events += 1;
-        let Some(event) = parse_fields(line)? else {
-            return Err(format!("unknown event kind `{}`", line["k"].as_str().unwrap_or_default()));
-        };
-
-        let mut expected = String::with_capacity(text.len());
-        write_line(&event, &mut expected);
-        check_canonical(text, &expected, event.kind.name())?;
-
-        if let Some(hash) = &mut self.hash {
-            hash.update(&event);
-        }
-        Ok(event)
-    }
-
-    fn checkpoint(&mut self, checkpoint: Checkpoint, text: &str) -> Result<(), String> {
-        let mut expected = String::with_capacity(text.len());
-        checkpoint.write_line(&mut expected);
-        check_canonical(text, &expected, checkpoint.kind())?;
-
-        match checkpoint {
-            Checkpoint::Mark { events, hash } => self.verify(events, hash),
-            Checkpoint::Log { events, at, node, level, target, message } => {
-                self.log =
-                    Some(LogRecord { turn: Turn { node, at, events }, level, target, message });
-                Ok(())
+    /// Fills in `line` from its `fields`, and checks that no event before it is missing.
+    fn interpret(&mut self, fields: &Value, line: &mut TraceLine) -> Result<(), String> {
+        let events_before = self.events;
+        let mut understood = String::with_capacity(line.text.len());
+        if let Some(seq) = fields.get("seq") {
+            self.check_count(seq.as_u64().ok_or("field `seq`: expected a whole number")?)?;
+            self.events += 1;
+            if let Ok(Some(event)) = parse_fields(fields) {
+                write_line(&event, &mut understood);
+                self.now = event.at;
+                line.event = Some(event);
             }
-            Checkpoint::End { footer } => {
-                let verified = self.verify(footer.events, footer.hash);
-                self.footer = Some(*footer);
-                verified
-            }
+        } else if let Some(checkpoint) = parse_checkpoint(fields)? {
+            checkpoint.write_line(&mut understood);
+            line.log = self.accept(checkpoint)?;
         }
-    }
 
-    fn verify(&mut self, events: u64, hash: u64) -> Result<(), String> {
-        let Some(found) = self.hash else { return Ok(()) };
-        let from = std::mem::replace(&mut self.verified, self.number);
-
-        if events != self.events {
-            return Err(format!(
-                "expected {events} events before this line, found {}",
-                self.events
-            ));
-        }
-        if hash != found.value() {
-            let number = self.number;
-            let hash = format_hash(hash);
-            let found = format_hash(found.value());
-            return Err(format!(
-                "hash mismatch between line {from} and line {number}: the trace records {hash}, \
-                 but its events hash to {found}"
-            ));
+        // This build knows a line if writing it again loses nothing. The spelling usually agrees too,
+        // which saves parsing it.
+        let is_known = understood == line.text
+            || serde_json::from_str::<Value>(&understood).is_ok_and(|again| again == *fields);
+        if !is_known {
+            let unknown = UnknownLine::new(fields, line.number, events_before, self.now);
+            line.unknown = Some(Box::new(unknown));
         }
         Ok(())
     }
 
-    /// Stops iteration at the end of the input, and records whether the footer is missing.
-    fn end_of_input(&mut self) -> Option<Result<TraceLine, TraceError>> {
-        self.is_truncated = self.footer.is_none();
-        self.done = true;
-        None
+    /// Takes note of a line that is not an event. Returns it if it is a log record.
+    fn accept(&mut self, checkpoint: Checkpoint) -> Result<Option<LogRecord>, String> {
+        match checkpoint {
+            Checkpoint::Mark { events, .. } => self.check_count(events)?,
+            Checkpoint::Log { events, at, node, level, target, message } => {
+                let turn = Turn { node, at, events };
+                return Ok(Some(LogRecord { turn, level, target, message }));
+            }
+            Checkpoint::End { footer } => {
+                self.check_count(footer.events)?;
+                self.footer = Some(*footer);
+            }
+        }
+        Ok(None)
     }
 
-    fn stop(&mut self, column: Option<u64>, message: impl Into<String>) -> TraceError {
-        self.done = true;
-        self.error(column, message)
+    /// Checks that the current line follows as many events as it says.
+    fn check_count(&self, expected: u64) -> Result<(), String> {
+        let found = self.events;
+        if expected == found {
+            return Ok(());
+        }
+        let problem = if expected > found { "missing" } else { "repeated or out of order" };
+        Err(format!(
+            "lines are {problem}: expected {expected} events before this one, found {found}"
+        ))
     }
 }
 
@@ -242,49 +244,75 @@ impl<R: BufRead> Iterator for TraceReader<R> {
             return None;
         }
 
-        let mut bytes = Vec::new();
-        self.number += 1;
-        match read_bounded_line(&mut self.input, &mut bytes) {
-            Ok(()) => {}
-            Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => {
-                return self.end_of_input();
-            }
-            Err(error) => {
-                return Some(Err(self.stop(None, format!("cannot read the trace: {error}"))));
-            }
-        }
-
-        if bytes.is_empty() {
-            return self.end_of_input();
-        }
-        if self.footer.is_some() {
-            return Some(Err(self.stop(None, "unexpected data after the footer")));
-        }
-
-        // A last line without a newline is truncated, unless it is complete JSON.
-        let whole = bytes.pop_if(|last| *last == b'\n').is_some();
-        if !whole && serde_json::from_slice::<Value>(&bytes).is_err() {
-            return self.end_of_input();
-        }
-
-        match String::from_utf8(bytes) {
-            Ok(text) => Some(self.parse_and_verify(text)),
-            Err(error) => {
-                let column = error.utf8_error().valid_up_to() as u64 + 1;
-                Some(Err(self.error(Some(column), "invalid UTF-8")))
-            }
-        }
+        let line = self.read_line().transpose();
+        self.done = !matches!(line, Some(Ok(_)));
+        self.is_truncated = line.is_none() && self.footer.is_none();
+        line
     }
 }
 
-/// Reads one line, including its newline, into `line`. Reads nothing at the end of the input.
-fn read_bounded_line(input: &mut impl BufRead, line: &mut Vec<u8>) -> io::Result<()> {
-    input.by_ref().take(MAX_LINE_BYTES + 1).read_until(b'\n', line)?;
-    if line.len() as u64 > MAX_LINE_BYTES {
-        let text = format!("the line is longer than {} MiB", MAX_LINE_BYTES >> 20);
-        return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+/// Parses a line that is not an event. Returns `None` if this build can't read it.
+fn parse_checkpoint(fields: &Value) -> Result<Option<Checkpoint>, String> {
+    match parse_kind(fields) {
+        // Without its footer, the trace would count as truncated. The cause of an inconclusive
+        // verdict is the only value in it that this build may lack.
+        Err(_) if fields["k"] == "end" => {
+            let mut footer = fields.clone();
+            footer.as_object_mut().and_then(|footer| footer.remove("why"));
+            parse_kind(&footer)
+        }
+        parsed => Ok(parsed.unwrap_or(None)),
     }
-    Ok(())
+}
+
+/// The input of a reader, split into the text of its JSON objects.
+struct Lines<R> {
+    input: R,
+    /// The number of the line on which the latest object begins.
+    start: u64,
+    /// The number of complete lines so far.
+    count: u64,
+}
+
+impl<R: BufRead> Lines<R> {
+    /// Returns the next line that isn't blank, with its newline, or nothing at the end of the input.
+    ///
+    /// A pretty-printer such as `jq .` spreads an object over several lines, of which only the first
+    /// and the last are not indented. These are returned as one.
+    fn read(&mut self) -> io::Result<Vec<u8>> {
+        let mut bytes = Vec::new();
+        while bytes.trim_ascii().is_empty() {
+            bytes.clear();
+            self.start = self.count + 1;
+            if self.append_line(&mut bytes)? == 0 {
+                return Ok(bytes);
+            }
+        }
+
+        if strip_bom(&bytes).trim_ascii() == b"{" {
+            loop {
+                let last = bytes.len();
+                if self.append_line(&mut bytes)? == 0 {
+                    return Err(io::ErrorKind::UnexpectedEof.into());
+                }
+                if bytes[last] == b'}' {
+                    break;
+                }
+            }
+        }
+        Ok(bytes)
+    }
+
+    /// Appends one line to `bytes`, including its newline, and returns its length.
+    fn append_line(&mut self, bytes: &mut Vec<u8>) -> io::Result<usize> {
+        let length = self.input.by_ref().take(MAX_LINE_BYTES + 1).read_until(b'\n', bytes)?;
+        if bytes.len() as u64 > MAX_LINE_BYTES {
+            let text = format!("the line is longer than {} MiB", MAX_LINE_BYTES >> 20);
+            return Err(io::Error::new(io::ErrorKind::InvalidData, text));
+        }
+        self.count += u64::from(length > 0 && bytes.ends_with(b"\n"));
+        Ok(length)
+    }
 }
 
 /// An error encountered while reading a trace, with its location.
@@ -309,19 +337,6 @@ impl fmt::Display for TraceError {
 
 impl std::error::Error for TraceError {}
 
-/// Checks that a line is identical to its canonical encoding, `expected`.
-fn check_canonical(text: &str, expected: &str, name: &str) -> Result<(), String> {
-    if text == expected {
-        return Ok(());
-    }
-    let same = text.bytes().zip(expected.bytes()).take_while(|(a, b)| a == b).count();
-    Err(format!(
-        "{name}: the line is corrupt at byte {}: it is not encoded the way trace version \
-             {TRACE_VERSION} requires",
-        same + 1
-    ))
-}
-
 fn error_at(line: u64, message: impl Into<String>) -> TraceError {
     TraceError { line, column: None, message: message.into() }
 }
@@ -330,24 +345,31 @@ fn io_error(line: u64, error: &io::Error) -> TraceError {
     error_at(line, format!("cannot read the trace: {error}"))
 }
 
-/// Returns the message of a JSON error without its position, which [`TraceError`] reports
-/// separately.
-fn json_error_message(error: &serde_json::Error) -> String {
+/// Converts an error in the JSON object that begins on `line`.
+fn json_error(line: u64, error: &serde_json::Error) -> TraceError {
     let text = error.to_string();
-    text.split(" at line ").next().unwrap_or_default().to_string()
+    let message = text.split(" at line ").next().unwrap_or_default();
+    TraceError {
+        line: line + (error.line() as u64).saturating_sub(1),
+        column: Some(error.column() as u64),
+        message: format!("expected a JSON object: {message}"),
+    }
 }
 
 /// Parses the header line.
 fn parse_header(bytes: &[u8]) -> Result<TraceHeader, TraceError> {
     const NOT_A_TRACE: &str =
-        "this file is not a trace: expected it to start with {\"squall\":\"trace\"";
+        "this file is not a trace: expected JSON Lines that start with {\"squall\":\"trace\"";
     const GZIP: &str =
         "the file is compressed with gzip, but only zstd is supported; decompress it first";
 
-    let text = match std::str::from_utf8(bytes) {
+    let text = match std::str::from_utf8(strip_bom(bytes)) {
         Ok("") => return Err(error_at(1, "expected a trace, but the file is empty")),
         Ok(text) if !text.contains('\0') => text,
         _ if bytes.starts_with(&[0x1f, 0x8b]) => return Err(error_at(1, GZIP)),
+        _ if bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]) => {
+            return Err(error_at(1, "the file is UTF-16 text; save it as UTF-8"));
+        }
         _ => return Err(error_at(1, "this is a binary file, not a trace")),
     };
 
@@ -355,9 +377,7 @@ fn parse_header(bytes: &[u8]) -> Result<TraceHeader, TraceError> {
         if !text.starts_with("{\"squall\":\"trace\"") {
             return error_at(1, NOT_A_TRACE);
         }
-        let invalid = format!("expected a JSON object: {}", json_error_message(&error));
-        let message = if text.ends_with('\n') { &invalid } else { TRUNCATED_HEADER };
-        TraceError { column: Some(error.column() as u64), ..error_at(1, message) }
+        if text.ends_with('\n') { json_error(1, &error) } else { error_at(1, TRUNCATED_HEADER) }
     })?;
     if fields.get("squall").and_then(Value::as_str) != Some("trace") {
         return Err(error_at(1, NOT_A_TRACE));
@@ -365,10 +385,10 @@ fn parse_header(bytes: &[u8]) -> Result<TraceHeader, TraceError> {
 
     let line = &Value::Object(fields);
     let version: String = crate::json::read("v", line).map_err(|message| error_at(1, message))?;
-    if version != TRACE_VERSION {
+    if !is_readable_version(&version) {
         let message = format!(
-            "unsupported trace version {}; this build reads version {TRACE_VERSION}. To record it \
-             again, use `squall run` with the scenario and seed from its first line",
+            "unsupported trace version {}; this build writes version {TRACE_VERSION}. Open the \
+             trace with the release of Squall that wrote it, or with a later one",
             version.escape_debug()
         );
         return Err(error_at(1, message));
@@ -404,9 +424,9 @@ fn decompress<'a>(input: impl Read + 'a) -> Result<Box<dyn BufRead + 'a>, TraceE
 #[cfg(test)]
 mod tests {
     use proptest::prelude::*;
-    use serde_json::{Map, Value, json};
+    use serde_json::{Value, json};
 
-    use super::{TraceError, TraceReader, open_trace};
+    use super::{LoadedTrace, TraceError, TraceReader, open_trace};
     use crate::checkpoint::{TraceFooter, increment_event_count};
     use crate::event::{Event, EventKind};
     use crate::hash::RunHash;
@@ -428,6 +448,7 @@ mod tests {
             seed: u64::MAX,
             overrides: vec![("workload.keys".into(), "3".into())],
             trial: Some(json!({ "epoch": 7 })),
+            stale_run_id: None,
             settings: [("pauses".into(), "on".into())].into(),
             build: BuildInfo {
                 squall: "0.1.0".into(),
@@ -464,30 +485,6 @@ mod tests {
         }
         footer.hash = hash.value();
         footer
-    }
-
-    /// Parses each line of a trace, and removes the fields that are excluded from the run hash.
-    fn without_annotations(trace: &[u8]) -> Vec<Option<Map<String, Value>>> {
-        let parse = |line| {
-            let mut fields: Map<String, Value> = serde_json::from_slice(line).ok()?;
-            let unhashed = [
-                "contents",
-                "name",
-                "reports",
-                "msg",
-                "detail",
-                "text",
-                "refused",
-                "source",
-                "values",
-                "release",
-                "command",
-                "environment",
-            ];
-            fields.retain(|key, _| !unhashed.contains(&key.as_str()));
-            Some(fields)
-        };
-        trace.split(|byte| *byte == b'\n').map(parse).collect()
     }
 
     fn written(events: &[Event]) -> Vec<u8> {
@@ -584,39 +581,121 @@ mod tests {
         assert!(message.contains("ends in the middle of the trace header"), "{message}");
     }
 
+    fn load(bytes: &[u8]) -> LoadedTrace {
+        open_trace(bytes).and_then(|mut reader| reader.read_all()).expect("the trace is valid")
+    }
+
+    /// Writes each line of a trace again with `write`.
+    fn saved_again(bytes: &[u8], write: fn(&Value) -> String) -> String {
+        let lines = serde_json::Deserializer::from_slice(bytes).into_iter();
+        lines.map(|line| write(&line.expect("traces are JSON"))).collect()
+    }
+
     #[test]
-    fn changed_number_is_detected_at_next_checkpoint() {
-        let bytes =
-            change(&written(&ticks(2500)), r#""seq":1200,"t":8400"#, r#""seq":1200,"t":8401"#);
-        let message = single_error(&bytes);
-        assert!(
-            message.starts_with("line 2003: hash mismatch between line 1002 and line 2003"),
-            "{message}"
-        );
+    fn every_spelling_of_a_trace_reads_the_same() {
+        let bytes = written(&ticks(1500));
+        let text = String::from_utf8(bytes.clone()).expect("traces are UTF-8");
+        let pretty = saved_again(&bytes, |line| format!("{line:#}\n"));
+        let spellings = [
+            ("sorted keys", saved_again(&bytes, |line| format!("{line}\n"))),
+            ("spaces", text.replace("\":", "\": ").replace(",\"", ", \"")),
+            ("escapes", text.replace("tick", "\\u0074ick")),
+            ("CRLF", text.replace('\n', "\r\n")),
+            ("byte order mark", format!("\u{feff}{text}")),
+            ("blank lines", text.replace('\n', "\n \n")),
+            ("no last newline", text.trim_end().to_owned()),
+            ("pretty, from Windows", format!("\u{feff}{}", pretty.replace('\n', "\r\n"))),
+            ("pretty", pretty),
+        ];
+        for (name, spelling) in spellings {
+            assert_eq!(load(spelling.as_bytes()), load(&bytes), "{name}");
+        }
+    }
+
+    #[test]
+    fn trace_with_the_hashes_of_another_build_is_read() {
+        let events = ticks(2500);
+        let other = saved_again(&written(&events), |line| {
+            let mut line = line.clone();
+            if let Some(hash) = line.get_mut("hash") {
+                *hash = json!("0123456789abcdef");
+            }
+            format!("{line}\n")
+        });
+        let trace = load(other.as_bytes());
+        assert_eq!((trace.events, trace.unknown), (events, Vec::new()));
+        assert_eq!(trace.footer.map(|footer| footer.hash), Some(0x0123_4567_89ab_cdef));
+    }
+
+    #[test]
+    fn unknown_kind_field_or_value_is_kept_as_text() {
+        let bytes = written(&ticks(30));
+        let known = r#"{"seq":5,"t":35,"k":"timer.fire","node":"n1","timer":"tick","cause":5}"#;
+        for (line, events) in [
+            (r#"{"k":"timer.melt","seq":5,"t":35}"#.to_owned(), 29),
+            (r#"{"k":"phase","name":"heal","seq":5,"t":35}"#.to_owned(), 29),
+            (r#"{"k":"timer.fire","node":"n1","seq":5,"t":35}"#.to_owned(), 29),
+            (
+                r#"{"k":"timer.fire","late":2,"node":"n1","seq":5,"t":35,"timer":"a"}"#.to_owned(),
+                30,
+            ),
+            (format!("{{\"k\":\"remark\"}}\n{known}"), 30),
+        ] {
+            let trace = load(&change(&bytes, known, &line));
+            let [unknown] = &trace.unknown[..] else { panic!("{line}: {:?}", trace.unknown) };
+            assert_eq!(Some(&*unknown.text), line.lines().next());
+            assert_eq!((unknown.number, unknown.events, trace.events.len()), (7, 5, events));
+            assert!(trace.footer.is_some());
+        }
+    }
+
+    #[test]
+    fn footer_with_an_unknown_cause_still_ends_the_trace() {
+        let verdict = r#""verdict":"fail""#;
+        let trace = load(&change(&written(&ticks(3)), verdict, &format!(r#"{verdict},"why":"x""#)));
+        assert_eq!(trace.footer, Some(footer(&ticks(3))));
+        assert_eq!(trace.unknown.len(), 1);
+    }
+
+    #[test]
+    fn missing_or_repeated_event_is_an_error() {
+        let text = String::from_utf8(written(&ticks(10))).expect("traces are UTF-8");
+        let lines: Vec<&str> = text.split_inclusive('\n').collect();
+        for event in 1..=10 {
+            let without = [&lines[..event], &lines[event + 1..]].concat().concat();
+            let expected = format!("line {}: lines are missing", event + 1);
+            assert!(single_error(without.as_bytes()).starts_with(&expected), "{event}");
+
+            let twice = [&lines[..=event], &lines[event..]].concat().concat();
+            assert!(single_error(twice.as_bytes()).contains("repeated"), "{event}");
+        }
     }
 
     #[test]
     fn malformed_line_is_reported_with_its_location() {
-        let bytes = written(&ticks(30));
-        for (to, part) in [
-            (r#""seq":5,"t":35,"k":"timer.firf""#, "unknown event kind `timer.firf`"),
-            (r#""seq":5,"t":35 "k":"timer.fire""#, "column 17: expected a JSON object"),
-            (r#""seq":5, "t":35,"k":"timer.fire""#, "corrupt at byte 10"),
-        ] {
-            let message = single_error(&change(&bytes, r#""seq":5,"t":35,"k":"timer.fire""#, to));
-            assert!(message.starts_with("line 7"), "{message}");
-            assert!(message.contains(part), "{message}");
-        }
-        let mut bytes = bytes;
+        let mut bytes = written(&ticks(30));
+        let message = single_error(&change(&bytes, r#""seq":5,"t":35,"#, r#""seq":5,"t":35 "#));
+        assert!(message.starts_with("line 7, column 17: expected a JSON object"), "{message}");
+
         let end = bytes.len() - 5;
         bytes[end] = 0xff;
         assert!(single_error(&bytes).contains("invalid UTF-8"));
     }
 
     #[test]
-    fn modified_header_is_detected() {
-        let bytes = change(&written(&ticks(1)), "\"seed\":18446744073709551615", "\"seed\":7");
-        assert!(single_error(&bytes).contains("the header is corrupt"));
+    fn header_with_a_rounded_seed_is_read_but_not_verified() {
+        let bytes = written(&ticks(1));
+        assert_eq!(load(&bytes).header.verify(), Ok(()));
+
+        let mut header = header();
+        header.seed = (1 << 60) + 1;
+        let mut text = String::new();
+        header.write_json(&mut text);
+        for rounded in ["1152921504606847000", "1.152921504606847e+18"] {
+            let trace = load(&change(text.as_bytes(), &header.seed.to_string(), rounded));
+            let message = trace.header.verify().expect_err("the seed has changed");
+            assert!(message.contains("round large seeds"), "{message}");
+        }
     }
 
     #[test]
@@ -625,10 +704,11 @@ mod tests {
         let other = change(&bytes, r#""v":"7.0""#, r#""v":"2.0""#);
         assert_eq!(
             single_error(&other),
-            "line 1: unsupported trace version 2.0; this build reads version 7.0. To record it \
-             again, use `squall run` with the scenario and seed from its first line"
+            "line 1: unsupported trace version 2.0; this build writes version 7.0. Open the trace \
+             with the release of Squall that wrote it, or with a later one"
         );
-        let cases: [(&[u8], &str); 7] = [
+        let cases: [(&[u8], &str); 8] = [
+            (b"\xff\xfe{\0", "UTF-16"),
             (b"", "the file is empty"),
             (b"\x7fELF\x02\x01\0\0\xff", "binary"),
             (b"{\"a\":\0}\n", "binary"),
@@ -672,29 +752,11 @@ mod tests {
 
         #[test]
         fn arbitrary_events_round_trip(events in proptest::collection::vec(arbitrary::event(), 0..8)) {
+            let events: Vec<Event> = events.into_iter().zip(0..).map(|(event, seq)| Event { seq, ..event }).collect();
             let bytes = written(&events);
             let recording = open_trace(&bytes[..]).expect("the header is valid").read_all();
-            prop_assert_eq!(recording.expect("the trace is valid").events, events);
-        }
-
-        /// Checks that changing any byte after the header causes an error or a visibly different
-        /// footer, and never a panic. Annotations are exempt, because the hash doesn't cover them.
-        #[test]
-        fn every_corrupted_byte_is_detected(
-            events in proptest::collection::vec(arbitrary::event(), 1..6),
-            place: usize,
-            flip in 1..=255_u8,
-        ) {
-            let mut bytes = written(&events);
-            let first = bytes.iter().position(|byte| *byte == b'\n').expect("lines") + 1;
-            let body = first + place % (bytes.len() - 1 - first);
-            let intact = without_annotations(&bytes);
-            bytes[body] ^= flip;
-            prop_assume!(without_annotations(&bytes) != intact);
-            let mut damaged = open_trace(&bytes[..]).expect("the header is intact");
-            let found = damaged.by_ref().any(|line| line.is_err());
-            let footer_kept = damaged.footer() == Some(&footer(&events));
-            prop_assert!(found || damaged.is_truncated() || !footer_kept, "byte {}", body);
+            let recording = recording.expect("the trace is valid");
+            prop_assert_eq!((recording.events, recording.unknown), (events, Vec::new()));
         }
 
         #[test]

@@ -627,7 +627,7 @@ pub fn format_exact_time(nanos: Nanos) -> String {
 }
 
 /// Formats a time in seconds with all nine decimals, so that consecutive lines align.
-fn format_column_time(nanos: Nanos) -> String {
+pub(crate) fn format_column_time(nanos: Nanos) -> String {
     format!("{}.{:09}s", nanos / SECOND, nanos % SECOND)
 }
 

@@ -67,6 +67,8 @@ squall_system::named! {
         Nondeterminism = "nondeterminism",
         /// The model that the history is checked against failed.
         ModelError = "model-error",
+        /// A stored trace has lines that this build doesn't know, so evidence is missing.
+        UnknownLines = "unknown-lines",
     }
 }
 

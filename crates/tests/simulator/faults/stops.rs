@@ -274,7 +274,7 @@ fn a_run_with_stops_is_replayed_from_its_header() {
         trace.push('\n');
         squall_trace::write_line(event, &mut trace);
     }
-    let read = squall_trace::open_trace(trace.as_bytes()).and_then(|reader| reader.read_all());
+    let read = squall_trace::open_trace(trace.as_bytes()).and_then(|mut reader| reader.read_all());
     let LoadedTrace { header, events: read, .. } = read.expect("the trace can be read back");
     assert_eq!(read, events);
     let again = Plan::from_trace_header(&header).expect("the header contains a valid plan");

@@ -75,9 +75,10 @@ pub(crate) fn build_document(input: &ReportInput) -> String {
 }
 
 /// Returns the system's log records as JSON, skipping those that follow an omitted event. Each
-/// record's `after` field is the position of the preceding event in the report.
-fn log_records(input: &ReportInput, keep: &[bool]) -> Value {
-    let mut keep = keep.iter();
+/// record's `after` field is the position of the preceding event in the report. The lines that this
+/// build doesn't know are among them, because the page shows both as plain text.
+fn log_records(input: &ReportInput, kept: &[bool]) -> Value {
+    let mut keep = kept.iter();
     let mut is_kept = true;
     let mut count = 0_usize;
     let records = interleave(&input.events, &input.logs).filter_map(|line| match line {
@@ -98,7 +99,27 @@ fn log_records(input: &ReportInput, keep: &[bool]) -> Value {
             })
         }),
     });
-    records.collect()
+    let mut records: Vec<Value> = records.chain(unknown_lines(input, kept)).collect();
+    records.sort_by_key(|record| record["after"].as_u64());
+    records.into()
+}
+
+/// Returns the first lines that this build doesn't know, in the form of [log records](log_records).
+fn unknown_lines<'a>(input: &'a ReportInput, keep: &[bool]) -> impl Iterator<Item = Value> + 'a {
+    let kept = input.events.iter().zip(keep).filter(|(_, keep)| **keep);
+    let kept: Vec<u64> = kept.map(|(event, _)| event.seq).collect();
+
+    input.unknown.iter().take(MAX_REPORT_EVENTS).map(move |line| {
+        let end = line.events + u64::from(line.is_event);
+        json!({
+            "k": "log",
+            "after": kept.partition_point(|seq| *seq < end).saturating_sub(1),
+            "seq": line.events,
+            "t": line.at,
+            "node": line.node.map_or("--".to_owned(), |node| format!("n{node}")),
+            "text": format!("unknown to this build: {}", line.text),
+        })
+    })
 }
 
 /// Returns the message of each line that a server has logged, by its sequence number. The frames of
@@ -146,7 +167,7 @@ fn report_metadata(input: &ReportInput, moment: Nanos) -> Value {
         "sentence": first.map_or(&input.reason, |found| &found.message),
         "others": input.violations.iter().skip(1).map(|found| &found.signature).collect::<Vec<_>>(),
         "name": input.name,
-        "seed": header.map(|header| header.seed.to_string()),
+        "seed": header.filter(|header| header.verify().is_ok()).map(|header| header.seed.to_string()),
         "system": build.map(|build| format!("{} {}", build.system, build.system_version)),
         "settings": header.map(|header| &header.settings),
         "injected_bug": header.and_then(|header| header.injected_bug.clone()),

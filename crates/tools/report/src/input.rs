@@ -3,7 +3,7 @@
 use squall_history::formats::ImportedHistory;
 use squall_history::linearizability::{DetailedVerdict, Linearization};
 use squall_system::diagnostics::LogRecord;
-use squall_trace::{Event, LoadedTrace, TraceHeader, Violation};
+use squall_trace::{Event, LoadedTrace, TraceHeader, UnknownLine, Violation};
 
 use crate::imported::{self, HistoryDetails};
 use crate::why::{ExplainError, ExplainTarget, find_violation};
@@ -38,6 +38,8 @@ pub struct ReportInput {
     pub events: Vec<Event>,
     /// The system's log records, in order.
     pub logs: Vec<LogRecord>,
+    /// The lines of the trace that this build doesn't know, in order.
+    pub unknown: Vec<UnknownLine>,
     /// Whether the events have real timestamps. If not, their times are synthetic and only indicate
     /// their order.
     pub is_timed: bool,
@@ -51,7 +53,7 @@ impl ReportInput {
     /// Creates the input for a report on a recorded trace.
     #[must_use]
     pub fn from_trace(recording: LoadedTrace, commands: SuggestedCommands) -> ReportInput {
-        let LoadedTrace { header, events, logs, footer } = recording;
+        let LoadedTrace { header, events, logs, unknown, footer } = recording;
         let mut violations: Vec<Violation> =
             events.iter().filter_map(|event| event.kind.violation()).cloned().collect();
         violations.sort_by_key(Violation::precedence);
@@ -71,6 +73,7 @@ impl ReportInput {
             header: Some(header),
             events,
             logs,
+            unknown,
             is_timed: true,
             history: None,
             commands,
@@ -112,6 +115,7 @@ impl ReportInput {
             verdict: verdict.to_owned(),
             reason,
             logs: Vec::new(),
+            unknown: Vec::new(),
             events: imported::history_to_events(found, &faults, violation.as_mut()),
             violations: violation.into_iter().collect(),
             focus: ExplainTarget::Violation(None),

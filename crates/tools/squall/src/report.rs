@@ -260,7 +260,7 @@ impl SimulationReport {
         self.write_trace(&mut trace)?;
 
         let recording = squall_trace::open_trace(&*trace)
-            .and_then(|reader| reader.read_all())
+            .and_then(|mut reader| reader.read_all())
             .map_err(|problem| io::Error::other(problem.to_string()))?;
 
         squall_report::write_report(

@@ -101,6 +101,14 @@ impl Events {
         keyed: bool,
     ) -> ImportedHistory {
         let history = History { initial, ..self.builder.finish() };
-        ImportedHistory { history, format, model, timed: self.timed, keyed, nemesis: self.nemesis }
+        ImportedHistory {
+            history,
+            format,
+            model,
+            timed: self.timed,
+            keyed,
+            nemesis: self.nemesis,
+            unknown_lines: None,
+        }
     }
 }

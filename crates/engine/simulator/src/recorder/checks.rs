@@ -51,7 +51,7 @@ pub fn all_signatures() -> impl Iterator<Item = (Signature, &'static str)> {
 ///
 /// # Panics
 ///
-/// Panics if an event has a node ID greater than 63.
+/// May panic if an event doesn't pass [`check_stored_event`](crate::check_stored_event).
 pub fn check_events(
     plan: &Plan,
     events: &mut dyn Iterator<Item = Event>,

@@ -9,12 +9,14 @@ use squall_history::History;
 use squall_history::formats::{self, FormatHints, ImportedHistory};
 use squall_history::linearizability::SearchLimits;
 use squall_scenario::Plan;
-use squall_trace::{CheckId, Inconclusive, InconclusiveCause, TraceFooter, Violation};
+use squall_simulator::{check_events, check_stored_event};
+use squall_system::Nanos;
+use squall_trace::{CheckId, Inconclusive, InconclusiveCause, TraceError, TraceFooter, Violation};
 
 use crate::args::OutputArgs;
 use crate::context::Context;
 use crate::input::history::{self, CheckResult, HistoryArgs, HistoryVerdict};
-use crate::input::traces;
+use crate::input::{signatures, traces};
 use crate::printing::format;
 use crate::printing::output::{self, CommandError, Format, Style};
 
@@ -47,10 +49,14 @@ pub(crate) fn check(args: &CheckArgs, context: &Context) -> Result<u8, CommandEr
     let mut explained = history::check_history(&found, args.history.effort.after_reading(&bytes));
     let mut violations = Vec::new();
     if found.format == formats::HistoryFormat::Trace {
-        let footer;
-        (violations, footer) = check_trace(&path, &bytes, &found.history)?;
+        let trace = check_trace(&bytes, &found)
+            .map_err(|problem| CommandError::bad_input(format!("{}: {problem}", path.display())))?;
+        violations = trace.violations;
         if (FormatHints { format: None, ..hints }) == FormatHints::default() {
-            explained = with_run_verdict(explained, &violations, &footer, &found.history);
+            explained = match trace.gap {
+                Some(gap) => with_gap(explained, &violations, gap),
+                None => with_run_verdict(explained, &violations, &trace.footer, &found.history),
+            };
         } else {
             // The flags change the meaning of the history.
             violations.retain(|found| !found.is_from(CheckId::Linearizable));
@@ -73,20 +79,76 @@ pub(crate) fn check(args: &CheckArgs, context: &Context) -> Result<u8, CommandEr
     Ok(result.to_record().verdict.exit_code())
 }
 
-/// Applies all checks to the events of a valid trace. Returns the violations and the footer.
-fn check_trace(
-    path: &Path,
-    bytes: &[u8],
-    history: &History,
-) -> Result<(Vec<Violation>, TraceFooter), CommandError> {
-    let bad = |problem| CommandError::bad_input(format!("{}: line 1: {problem}", path.display()));
-    let mut reader = squall_trace::open_trace(bytes).map_err(CommandError::bad_input)?;
-    let plan = Plan::from_trace_header(reader.header()).map_err(bad)?;
+/// The result of applying all checks to the events of a trace.
+struct CheckedTrace {
+    violations: Vec<Violation>,
+    footer: TraceFooter,
+    /// The part of the trace that this build doesn't know, as a sentence, if there is one.
+    gap: Option<String>,
+}
 
-    let limits = SearchLimits::new(plan.scenario.limits.check_max);
-    let events = &mut reader.by_ref().filter_map(|line| line.ok()?.event);
-    let violations = squall_simulator::check_events(&plan, events, history, limits);
-    Ok((violations, reader.footer().cloned().expect("a trace without a footer is invalid")))
+/// Applies all checks to the events of a valid trace, whose client history is `found`.
+fn check_trace(bytes: &[u8], found: &ImportedHistory) -> Result<CheckedTrace, TraceError> {
+    let mut reader = squall_trace::open_trace(bytes)?;
+    let plan = Plan::from_trace_header(reader.header());
+
+    // While the checks run, note the recorded violations and the first event that can't be read.
+    let mut recorded = Vec::new();
+    let mut complete_until = Nanos::MAX;
+    let mut impossible = None;
+    let lines = reader.by_ref().map_while(Result::ok).take_while(|line| {
+        let problem = line.event.as_ref().and_then(|event| check_stored_event(event).err());
+        impossible = problem.map(|message| TraceError { line: line.number, column: None, message });
+        impossible.is_none()
+    });
+    let mut events = lines.filter_map(|line| {
+        if let (None, Some(unknown)) = (&line.event, &line.unknown)
+            && unknown.is_event
+        {
+            complete_until = complete_until.min(unknown.at);
+        }
+        recorded.extend(line.event.as_ref().and_then(|event| event.kind.violation()).cloned());
+        line.event
+    });
+    let (mut violations, gap) = match plan {
+        Ok(plan) => {
+            let limits = SearchLimits::new(plan.scenario.limits.check_max);
+            let history = &found.history;
+            let violations = check_events(&plan, &mut events, history, limits);
+            (violations, found.unknown_lines.clone())
+        }
+        Err(error) => {
+            events.for_each(drop);
+            (Vec::new(), Some(format!("this build of Squall doesn't know the trace's {error}")))
+        }
+    };
+    if let Some(error) = impossible {
+        return Err(error);
+    }
+
+    // A missing event can look like a violation: without a write, its value was never written. So
+    // beyond that event, rely on the build that wrote the trace, which saw all of them. The same goes
+    // for a rule that only that build has.
+    violations.retain(|violation| violation.at < complete_until);
+    let rules = signatures::all();
+    recorded.retain(|old| {
+        let has_rule = rules.iter().any(|(rule, _)| *rule == old.signature.without_details());
+        (gap.is_some() || !has_rule) && violations.iter().all(|new| new.signature != old.signature)
+    });
+    violations.extend(recorded);
+    violations.sort_by_key(Violation::precedence);
+
+    let footer = reader.footer().cloned().expect("a trace without a footer is invalid");
+    Ok(CheckedTrace { violations, footer, gap })
+}
+
+/// Adjusts the verdict on a run's history to a `gap` in its trace, which rules out a pass.
+fn with_gap(explained: HistoryVerdict, violations: &[Violation], gap: String) -> HistoryVerdict {
+    let is_confirmed = violations.iter().any(|found| found.is_from(CheckId::Linearizable));
+    match explained {
+        HistoryVerdict::NotLinearizable { .. } if is_confirmed => explained,
+        _ => HistoryVerdict::Inconclusive(Inconclusive::new(InconclusiveCause::UnknownLines, gap)),
+    }
 }
 
 /// Adjusts the verdict on a run's history to the rest of the run. A forced membership may lose

@@ -69,6 +69,9 @@ fn export_history(
     let bytes = traces::expand_case(&path, bytes, context)?;
     let hints = FormatHints { format: args.from, ..FormatHints::default() };
     let found = history::parse(&path, &bytes, &hints, u64::MAX, &context.systems)?;
+    if let Some(unknown) = &found.unknown_lines {
+        output::eprint_line(&format!("warning: {unknown}, so operations may be missing"));
+    }
 
     let count =
         format::format_count(found.history.operations.len() as u64, "operation", "operations");

@@ -6,17 +6,18 @@ use clap::Args as ClapArgs;
 use squall_report::StateTable;
 use squall_report::lanes::DEFAULT_MAX_ROWS;
 use squall_report::why::{self, ExplainTarget};
-use squall_system::diagnostics::LogFilter;
+use squall_system::diagnostics::{LogFilter, LogRecord};
 use squall_system::options::SECOND;
 use squall_system::{MessageKind, Nanos};
 use squall_trace::logs::{EventOrLog, interleave};
 use squall_trace::text::{escape_controls, format_event_line, format_log_line};
-use squall_trace::{Checkpoint, Event, EventKind, Query};
+use squall_trace::{Checkpoint, Event, EventKind, Query, UnknownLine};
 
 use crate::context::Context;
 use crate::execution::logs;
 use crate::exit;
-use crate::input::{find, traces};
+use crate::input::find;
+use crate::input::traces::{self, TraceLines};
 use crate::printing::invocation;
 use crate::printing::output::{self, CommandError, Format};
 use crate::storage::saved_runs;
@@ -101,7 +102,8 @@ pub(crate) fn inspect(args: &InspectArgs, context: &Context) -> Result<u8, Comma
     let path = saved_runs::resolve(run)?;
     let limit = args.limit.unwrap_or(usize::MAX);
     let needs_whole_run = at.is_some() || target.is_some() || args.lanes || args.log.is_some();
-    let (events, records) = if needs_whole_run || find::is_case(&path)? {
+    let TraceLines { events, logs: records, unknown } = if needs_whole_run || find::is_case(&path)?
+    {
         traces::read_with_logs(&path, args.log.as_ref(), context)?
     } else {
         traces::read_matches(&path, &query, limit)?
@@ -127,11 +129,8 @@ pub(crate) fn inspect(args: &InspectArgs, context: &Context) -> Result<u8, Comma
             output::print_listing(&squall_report::lanes::render_lanes(&events, wanted, rows))?;
         }
         (None, None) => {
-            let wanted = interleave(&events, &records).filter(|line| match line {
-                EventOrLog::Event(event) => query.matches(event),
-                EventOrLog::Log(record) => query.matches_log(record),
-            });
-            let wanted: Vec<_> = wanted.take(limit).collect();
+            let mut wanted = select_rows(&events, &records, &unknown, &query);
+            wanted.truncate(limit);
             if wanted.is_empty() {
                 let program = invocation::command_name();
                 output::eprint_line(&format!(
@@ -162,34 +161,97 @@ fn list_other_violations(events: &[Event], target: &ExplainTarget) -> String {
     text
 }
 
-/// Prints one line per event or log record. An event's line starts with its sequence number, which
-/// `--why` and `replay --break-at` accept.
-fn list(lines: &[EventOrLog<'_>], args: &InspectArgs) -> Result<(), CommandError> {
+/// A row of a listing.
+#[derive(Clone, Copy)]
+enum Row<'a> {
+    Event(&'a Event),
+    Log(&'a LogRecord),
+    Unknown(&'a UnknownLine),
+}
+
+impl Row<'_> {
+    fn seq(self) -> Option<u64> {
+        match self {
+            Row::Event(event) => Some(event.seq),
+            Row::Log(_) => None,
+            Row::Unknown(line) => line.is_event.then_some(line.events),
+        }
+    }
+
+    /// Returns the number of digits before the decimal point of the row's time.
+    fn digits_of_seconds(self) -> usize {
+        let at = match self {
+            Row::Event(event) => event.at,
+            Row::Log(record) => record.turn.at,
+            Row::Unknown(line) => line.at,
+        };
+        digits(at / SECOND)
+    }
+}
+
+/// Returns the rows that match `query`, in the order of the run. An event with a field that this build
+/// doesn't know appears as its unknown line, which has all of its fields.
+fn select_rows<'a>(
+    events: &'a [Event],
+    records: &'a [LogRecord],
+    unknown: &'a [UnknownLine],
+    query: &Query,
+) -> Vec<Row<'a>> {
+    let mut rows = Vec::new();
+    let mut unknown = unknown.iter().peekable();
+    for known in interleave(events, records) {
+        let (row, events_before, is_match) = match known {
+            EventOrLog::Event(event) => (Row::Event(event), event.seq, query.matches(event)),
+            EventOrLog::Log(log) => (Row::Log(log), log.turn.events, query.matches_log(log)),
+        };
+
+        // List the unknown lines that come first.
+        let precedes =
+            |line: &&UnknownLine| line.events + u64::from(line.is_event) <= events_before;
+        while let Some(line) = unknown.next_if(precedes) {
+            rows.extend(query.matches_unknown(line).then_some(Row::Unknown(line)));
+        }
+
+        let whole = unknown.next_if(|line| line.is_event && Some(line.events) == row.seq());
+        if is_match || whole.is_some_and(|line| query.matches_unknown(line)) {
+            rows.push(whole.map_or(row, Row::Unknown));
+        }
+    }
+
+    rows.extend(unknown.filter(|line| query.matches_unknown(line)).map(Row::Unknown));
+    rows
+}
+
+/// Prints one line per row. An event's line starts with its sequence number, which `--why` and
+/// `replay --break-at` accept.
+fn list(rows: &[Row<'_>], args: &InspectArgs) -> Result<(), CommandError> {
     let mut text = String::new();
     let is_paged = output::can_page();
 
     // The sequence number is aligned to the left and the time to the right, so they share a gap.
-    let last_seq = lines.iter().rev().find_map(|line| match line {
-        EventOrLog::Event(event) => Some(event.seq),
-        EventOrLog::Log(_) => None,
-    });
+    let last_seq = rows.iter().rev().find_map(|row| row.seq());
     let seq_width = digits(last_seq.unwrap_or(0)).max(SEQ_WIDTH);
-    let seconds_width = lines.iter().map(digits_of_seconds).max().unwrap_or(0);
+    let seconds_width = rows.iter().map(|row| row.digits_of_seconds()).max().unwrap_or(0);
 
-    for line in lines {
-        let width = seq_width + seconds_width - digits_of_seconds(line);
-        match (*line, args.format) {
-            (EventOrLog::Event(event), Format::Human) => {
+    for row in rows {
+        let width = seq_width + seconds_width - row.digits_of_seconds();
+        match (*row, args.format) {
+            (Row::Event(event), Format::Human) => {
                 text += &format!("{:<width$} {}", event.seq, format_event_line(event));
                 text.extend(contents(event, args.contents));
             }
-            (EventOrLog::Event(event), Format::Json) => squall_trace::write_line(event, &mut text),
-            (EventOrLog::Log(record), Format::Human) => {
+            (Row::Event(event), Format::Json) => squall_trace::write_line(event, &mut text),
+            (Row::Log(record), Format::Human) => {
                 text += &format!("{:width$} {}", "", format_log_line(record));
             }
-            (EventOrLog::Log(record), Format::Json) => {
+            (Row::Log(record), Format::Json) => {
                 Checkpoint::from(record.clone()).write_line(&mut text);
             }
+            (Row::Unknown(line), Format::Human) => {
+                let seq = row.seq().map_or(String::new(), |seq| seq.to_string());
+                text += &format!("{seq:width$} {}", line.format_line());
+            }
+            (Row::Unknown(line), Format::Json) => text += &line.text,
         }
         text.push('\n');
 
@@ -201,14 +263,6 @@ fn list(lines: &[EventOrLog<'_>], args: &InspectArgs) -> Result<(), CommandError
     }
 
     output::print_listing(&text)
-}
-
-/// Returns the number of digits before the decimal point of a line's time.
-fn digits_of_seconds(line: &EventOrLog<'_>) -> usize {
-    match line {
-        EventOrLog::Event(event) => digits(event.at / SECOND),
-        EventOrLog::Log(record) => digits(record.turn.at / SECOND),
-    }
 }
 
 fn digits(number: u64) -> usize {

@@ -296,6 +296,11 @@ impl ReplayResult<'_> {
         let label = output::verdict(verdict, color);
         let was = recorded.footer.signature.as_deref().unwrap_or(&recorded.footer.verdict);
 
+        let mut inputs = recorded.describe_changed_inputs(report);
+        if let Some(change) = describe_build_change(recorded) {
+            inputs += &detail("build", &format::wrap_detail(&change));
+        }
+
         let Some(difference) = difference else {
             let name = match &report.verdict {
                 Verdict::Pass => String::new(),
@@ -303,15 +308,11 @@ impl ReplayResult<'_> {
                 Verdict::Inconclusive(_) => format!("{was}  "),
             };
             let hash = squall_trace::format_hash(report.hash);
-            let inputs = recorded.describe_changed_inputs(report);
-            return format!("{label}  {name}same events, same hash {hash}\n{inputs}");
+            let same = if report.hash == recorded.footer.hash { "same" } else { "now with the" };
+            return format!("{label}  {name}same events, {same} hash {hash}\n{inputs}");
         };
 
         let now = case::verdict_label(report);
-        let mut inputs = recorded.describe_changed_inputs(report);
-        if let Some(change) = describe_build_change(recorded) {
-            inputs += &detail("differs", &change);
-        }
         if verdict != TestVerdict::Nondeterministic {
             inputs += &recorded.advise_on_divergence(report);
         }
@@ -319,7 +320,7 @@ impl ReplayResult<'_> {
         if verdict == TestVerdict::Fail && recorded.has_panic_moved(report) {
             return format!(
                 "{label}  {now}  the panic is now at a different source location; it was \
-                 recorded as {was}\n"
+                 recorded as {was}\n{inputs}"
             );
         }
 
@@ -374,7 +375,10 @@ fn describe_build_change(recorded: &RecordedRun) -> Option<String> {
 
     let pairs = parts(then).into_iter().zip(parts(&now));
     let (then, now): (Vec<_>, Vec<_>) = pairs.filter(|(then, now)| then != now).unzip();
-    (!then.is_empty()).then(|| format!("recorded with {}, now {}", then.join(", "), now.join(", ")))
+    if then.is_empty() {
+        return None;
+    }
+    Some(format!("another build wrote this trace: {}; now {}", then.join(", "), now.join(", ")))
 }
 
 /// Runs a case and prints the result. A failure produces exit code 100 even if it is known or expected.

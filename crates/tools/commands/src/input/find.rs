@@ -292,7 +292,8 @@ pub(crate) fn parse_case(
 /// Reconstructs a run from the header of its trace, and returns it with its server, if it has one.
 /// `file` is the name to use in error messages.
 ///
-/// Fails if this build can't parse the scenario or doesn't include its system under test.
+/// Fails if the header has been changed, or if this build can't parse the scenario or doesn't include
+/// its system under test.
 pub(crate) fn recorded_run(
     file: &Path,
     header: &TraceHeader,
@@ -300,6 +301,7 @@ pub(crate) fn recorded_run(
 ) -> Result<(PlannedRun, Option<Server>), CommandError> {
     let bad = |problem| CommandError::bad_input(format!("{}: line 1: {problem}", file.display()));
     let mut plan = Plan::from_trace_header(header).map_err(|error| bad(error.to_string()))?;
+    header.verify().map_err(bad)?;
 
     locate_description(&mut plan.scenario, file);
     context.systems.name_recorded_system(&mut plan.scenario, &header.build.system).map_err(bad)?;

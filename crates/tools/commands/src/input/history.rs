@@ -181,6 +181,10 @@ pub(crate) fn check_history(found: &ImportedHistory, effort: CheckLimits) -> His
         let proof = Box::new(proofs.remove(0));
         return HistoryVerdict::NotLinearizable { proof, others: proofs, undecided };
     }
+    if let Some(unknown) = &found.unknown_lines {
+        let cause = InconclusiveCause::UnknownLines;
+        return HistoryVerdict::Inconclusive(Inconclusive::new(cause, unknown));
+    }
     match undecided {
         None => HistoryVerdict::Linearizable,
         Some(reason) => {

@@ -9,8 +9,8 @@ use squall_simulator::{Provisional, RunReport, first_divergence};
 use squall_sweep::{Divergence, RunRecord};
 use squall_trace::text::escape_controls;
 use squall_trace::{
-    ChangedInput, LoadedTrace, Question, SignaturePattern, Tally, TestVerdict, TraceFooter,
-    TraceHeader, Violation,
+    ChangedInput, LoadedTrace, Question, RunHash, SignaturePattern, Tally, TestVerdict,
+    TraceFooter, TraceHeader, UnknownLine, Violation,
 };
 
 use crate::context::Context;
@@ -34,11 +34,18 @@ pub(crate) struct RecordedRun {
     /// The server that the run tests, if it tests one.
     pub(crate) server: Option<Server>,
     pub(crate) footer: TraceFooter,
-    /// The event lines, without the header, footer and checkpoints.
+    /// The events that this build can read.
     pub(crate) events: Vec<Event>,
+    /// The hash of those events. The one in the footer may differ if another build wrote it.
+    pub(crate) hash: u64,
 }
 
 impl RecordedRun {
+    /// Returns whether the trace names the same Squall and system as are now running.
+    pub(crate) fn is_same_build(&self) -> bool {
+        self.header.build == recording::build_info(&self.run.sut)
+    }
+
     /// Returns the violation that names the recorded verdict, if the run failed.
     pub(crate) fn first_violation(&self) -> Option<&Violation> {
         self.footer.signature.as_ref()?;
@@ -62,7 +69,7 @@ impl RecordedRun {
 
         let plan = &self.run.plan;
         let title = case::title(&first.message);
-        let recorded = case::recording(&self.run.sut, self.footer.hash, self.footer.events);
+        let recorded = case::recording(&self.run.sut, self.hash, self.footer.events);
         let mut case =
             Case::from_run(title, expect, &plan.scenario, (plan.seed, &plan.faults), recorded);
         case.origin = Some(case::origin(&self.run));
@@ -87,7 +94,7 @@ impl RecordedRun {
         const MAX_SHOWN: usize = 12;
 
         let mut changes = self.changed_inputs(report);
-        changes.retain(|change| !change.is_minor || report.hash != self.footer.hash);
+        changes.retain(|change| !change.is_minor || report.hash != self.hash);
         let mut text = String::new();
         for ChangedInput { name, recorded, now, .. } in changes.iter().take(MAX_SHOWN) {
             let line = format!("{name}: was {recorded}; now {now}");
@@ -129,8 +136,7 @@ impl RecordedRun {
         }
 
         let mut text = detail("compared", &compared);
-        let is_same_build = self.header.build == recording::build_info(&self.run.sut);
-        if is_same_build && changes.iter().all(|change| change.is_minor) {
+        if self.is_same_build() && changes.iter().all(|change| change.is_minor) {
             let doubt = if changes.is_empty() { "" } else { "unless a difference above matters, " };
             let causes = "the run may depend on the processor, or the server may be \
                           nondeterministic; see reference/servers/limits.md in the book";
@@ -191,7 +197,7 @@ pub(crate) fn record_again(path: &Path, context: &Context) -> Result<bool, Comma
     Ok(is_equivalent)
 }
 
-/// Reads a trace for replay. Fails if it is corrupt or truncated.
+/// Reads a trace for replay. Fails if it is invalid or truncated.
 pub(crate) fn read(path: &Path, context: &Context) -> Result<RecordedRun, CommandError> {
     let (LoadedTrace { header, events, footer, .. }, lines) = load(open(path)?, path)?;
     let (run, server) = find::recorded_run(path, &header, context)?;
@@ -203,7 +209,8 @@ pub(crate) fn read(path: &Path, context: &Context) -> Result<RecordedRun, Comman
             "{name}: line {line}: the trace is truncated (its footer is missing)"
         ))
     })?;
-    Ok(RecordedRun { header, run, server, footer, events })
+    let hash = RunHash::of(&events).value();
+    Ok(RecordedRun { header, run, server, footer, events, hash })
 }
 
 fn open(path: &Path) -> Result<File, CommandError> {
@@ -211,19 +218,24 @@ fn open(path: &Path) -> Result<File, CommandError> {
     File::open(path).map_err(|error| CommandError::bad_input(unreadable(error)))
 }
 
-/// Reads and verifies the trace in `input`. Also returns the number of its complete lines.
+/// Reads the trace in `input`. Also returns the number of its complete lines.
 pub(crate) fn load(
     input: impl std::io::Read,
     path: &Path,
 ) -> Result<(LoadedTrace, u64), CommandError> {
-    let read = squall_trace::open_trace(input).and_then(|reader| reader.read_all());
-    let trace =
-        read.map_err(|error| CommandError::bad_input(format!("{}: {error}", path.display())))?;
+    let invalid = |error| CommandError::bad_input(format!("{}: {error}", path.display()));
+    let mut reader = squall_trace::open_trace(input).map_err(invalid)?;
+    let trace = reader.read_all().map_err(invalid)?;
 
-    // The first line is the header, and checkpoints and log records have lines of their own.
-    let events = trace.events.len() as u64;
-    let logs = trace.logs.len() as u64;
-    Ok((trace, 1 + events + events / squall_trace::CHECKPOINT_INTERVAL + logs))
+    warn_of_unknown_lines(trace.unknown.first(), trace.unknown.len());
+    Ok((trace, reader.line_count()))
+}
+
+/// Warns that a trace has `count` lines that this build doesn't know, if it has a `first` one.
+fn warn_of_unknown_lines(first: Option<&UnknownLine>, count: usize) {
+    if let Some(first) = first {
+        output::eprint_line(&format!("warning: {}", first.describe_all(count)));
+    }
 }
 
 /// Simulates the recorded plan, and returns the result with its first difference from the trace.
@@ -304,19 +316,27 @@ pub(crate) fn has_panic_moved(
         && was.panic_on_any_line().is_some_and(|pattern| pattern.matches(&now))
 }
 
+/// The lines of a trace between its header and its footer, or a selection of them.
+#[derive(Default)]
+pub(crate) struct TraceLines {
+    pub(crate) events: Vec<Event>,
+    pub(crate) logs: Vec<LogRecord>,
+    pub(crate) unknown: Vec<UnknownLine>,
+}
+
 /// Reads the events of a trace, or runs a case to produce them. A truncated trace is read as far as
 /// possible, with a warning.
 pub(crate) fn read_events(path: &Path, context: &Context) -> Result<Vec<Event>, CommandError> {
-    read_with_logs(path, None, context).map(|(events, _)| events)
+    read_with_logs(path, None, context).map(|lines| lines.events)
 }
 
-/// Like [`read_events`], but also returns log records. These are the records that `filter` accepts or, if
-/// there is no filter, the records stored in the trace.
+/// Like [`read_events`], but also returns the other lines. The log records are those that `filter`
+/// accepts or, if there is no filter, the records stored in the trace.
 pub(crate) fn read_with_logs(
     path: &Path,
     filter: Option<&LogFilter>,
     context: &Context,
-) -> Result<(Vec<Event>, Vec<LogRecord>), CommandError> {
+) -> Result<TraceLines, CommandError> {
     let name = path.display();
     if find::is_case(path)? {
         let (_, mut run) = find::load_case(path, context)?;
@@ -326,9 +346,10 @@ pub(crate) fn read_with_logs(
             let session = session.with_message_contents();
             let result =
                 session.scope(|| run.simulate_once(&mut |event| events.push(event.clone())));
-            Ok((result, (events, records.try_iter().collect())))
+            let logs = records.try_iter().collect();
+            Ok((result, TraceLines { events, logs, unknown: Vec::new() }))
         });
-        return examined.map(|(_, recorded)| recorded);
+        return examined.map(|(_, lines)| lines);
     }
 
     let (mut trace, lines) = load(open(path)?, path)?;
@@ -338,42 +359,50 @@ pub(crate) fn read_with_logs(
     if let Some(filter) = filter {
         select_logs(&mut trace, filter, path, context);
     }
-    Ok((trace.events, trace.logs))
+    Ok(TraceLines { events: trace.events, logs: trace.logs, unknown: trace.unknown })
 }
 
-/// Reads the events and log records of a trace that match `query`. Stops soon after it has `limit`
-/// of them, and leaves the rest of the file unverified.
+/// Reads the lines of a trace that match `query`. Stops soon after it has `limit` of them, and leaves
+/// the rest of the file unread.
 pub(crate) fn read_matches(
     path: &Path,
     query: &Query,
     limit: usize,
-) -> Result<(Vec<Event>, Vec<LogRecord>), CommandError> {
+) -> Result<TraceLines, CommandError> {
     let name = path.display();
     let invalid = |error| CommandError::bad_input(format!("{name}: {error}"));
     let mut reader = squall_trace::open_trace(open(path)?).map_err(invalid)?;
 
-    let mut events = Vec::new();
-    let mut logs = Vec::new();
-    let mut lines = 1;
+    let mut found = TraceLines::default();
+    let mut first_unknown = None;
+    let mut unknown_count = 0;
     for line in &mut reader {
         let line = line.map_err(invalid)?;
-        lines = line.number;
-        logs.extend(line.log.filter(|record| query.matches_log(record)));
+        found.logs.extend(line.log.filter(|record| query.matches_log(record)));
+
+        let is_event = line.event.is_some();
+        let event = line.event.filter(|event| query.matches(event));
+        if let Some(unknown) = line.unknown {
+            unknown_count += 1;
+            first_unknown.get_or_insert_with(|| unknown.clone());
+            if event.is_some() || query.matches_unknown(&unknown) {
+                found.unknown.push(*unknown);
+            }
+        }
+        found.events.extend(event);
 
         // Only stop at an event, because a timer is stored after the log records that it causes.
-        let Some(event) = line.event else { continue };
-        if query.matches(&event) {
-            events.push(event);
-        }
-        if events.len() + logs.len() >= limit {
+        if is_event && found.events.len() + found.logs.len() >= limit {
             break;
         }
     }
 
+    warn_of_unknown_lines(first_unknown.as_deref(), unknown_count);
     if reader.is_truncated() {
+        let lines = reader.line_count();
         output::eprint_line(&format!("warning: {name} is truncated after line {lines}"));
     }
-    Ok((events, logs))
+    Ok(found)
 }
 
 /// Runs a case and returns its serialized trace.
@@ -427,7 +456,7 @@ pub(crate) fn select_logs(
     let run = find::recorded_run(path, &trace.header, context).inspect_err(CommandError::warn).ok();
     let hash = run.map(|(run, _)| session.scope(|| run.simulate_once(&mut |_| {})).hash());
 
-    if hash.is_some() && hash == trace.footer.as_ref().map(|footer| footer.hash) {
+    if hash == Some(RunHash::of(&trace.events).value()) {
         trace.logs = records.try_iter().collect();
     } else {
         output::eprint_line(&format!(

@@ -77,7 +77,7 @@ pub(crate) fn from_trace(
     let named = find::load_scenario(name, overrides, context).ok();
     let recorded = Plan::from_trace_header(&recording.header).ok();
     let plan = named.map(|named| squall_simulator::build_plan(&named.scenario, *seed));
-    let reproduce = (plan.is_some() && plan == recorded)
+    let reproduce = (plan.is_some() && plan == recorded && recording.header.verify().is_ok())
         .then(|| invocation::reproduce_command(name, *seed, overrides));
 
     Ok(ReportInput::from_trace(recording, commands(path, reproduce.as_deref())))

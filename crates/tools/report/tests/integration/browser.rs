@@ -26,7 +26,7 @@ pub(crate) fn golden(name: &str) -> LoadedTrace {
     let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../../traces/golden").join(name);
     let file = File::open(path).expect("the golden trace exists");
     squall_trace::open_trace(file)
-        .and_then(squall_trace::TraceReader::read_all)
+        .and_then(|mut reader| reader.read_all())
         .expect("the golden trace is valid")
 }
 

@@ -151,6 +151,7 @@ impl Recording {
             header: header.clone(),
             events: Vec::new(),
             logs: Vec::new(),
+            unknown: Vec::new(),
             footer: None,
         };
 
