@@ -15,6 +15,7 @@ mod corpus;
 mod debugging;
 mod detection;
 mod foreign_traces;
+mod frozen;
 mod help;
 mod html_report;
 mod init;
