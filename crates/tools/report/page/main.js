@@ -80,7 +80,10 @@ async function main() {
 }
 
 main().catch((error) => {
-  find('#banner').textContent = `Cannot display this run: ${error.message}. The report needs a browser from 2023 or later.`;
+  // These are the most recent features that the script uses.
+  const isSupported = 'DecompressionStream' in window && 'toSorted' in Array.prototype;
+  const advice = isSupported ? 'Either the file is damaged, or this is a bug in Squall.' : 'The report needs a browser from 2023 or later.';
+  find('#banner').textContent = `Cannot display this run: ${error.message}. ${advice}`;
   find('#banner').hidden = false;
   throw error;
 });

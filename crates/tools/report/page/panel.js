@@ -105,6 +105,9 @@ function eventList(page, rows, marked) {
   return list;
 }
 
+/** The number of other operations above which their list starts out collapsed. */
+const OPEN_ROWS_MAX = 16;
+
 /** Lists the operations of a large counterexample that didn't get a numbered step. */
 function renderOtherOperations(page) {
   const { run } = page;
@@ -115,7 +118,7 @@ function renderOtherOperations(page) {
   });
   if (!rows.length) return;
   const section = element('details');
-  section.open = rows.length <= 2 * MAX_OPEN_ROWS;
+  section.open = rows.length <= OPEN_ROWS_MAX;
   section.append(element('summary', 'Other operations in the counterexample'), eventList(page, rows));
   find('#reasons').append(section);
 }

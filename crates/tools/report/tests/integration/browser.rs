@@ -510,3 +510,17 @@ fn report_opens_on_the_span_from_cause_to_symptom() {
     );
     assert_eq!(evaluate("span", &input, &script), true);
 }
+
+#[test]
+#[ignore = "needs Chromium"]
+fn large_counterexample_lists_its_other_operations() {
+    let mut input = failing();
+    let invoked = input.events.iter().filter_map(|event| match event.kind {
+        EventKind::Invoke { id, .. } => Some(id),
+        _ => None,
+    });
+    input.violations[0].ops = invoked.take(9).collect();
+    input.violations[0].message = "the history is not linearizable".into();
+    let script = "document.querySelector('#reasons details').querySelectorAll('li').length";
+    assert_eq!(evaluate("large", &input, script), 9);
+}
