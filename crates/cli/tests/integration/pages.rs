@@ -346,13 +346,16 @@ fn manual_readme_finds_its_bug_in_etcd() {
 }
 
 #[test]
-fn readme_skips_no_command_but_that_of_the_tests() {
+fn readme_only_skips_the_tests_and_the_installation() {
+    const SKIPPED: [&str; 2] =
+        ["$ cargo test\n", "$ cargo install --locked --path crates/cli --bin squall\n"];
+
     let page = Page::read(Path::new("README.md"));
     for (language, range) in &page.blocks {
         let is_checked = ["console", "console,slow"].contains(&&**language);
         let is_saved = language.contains(",file=");
-        let runs_the_tests = &page.text[range.clone()] == "$ cargo test\n";
-        assert!(is_checked || is_saved || runs_the_tests, "{}", page.location(range.start));
+        let may_be_skipped = SKIPPED.contains(&&page.text[range.clone()]);
+        assert!(is_checked || is_saved || may_be_skipped, "{}", page.location(range.start));
     }
 }
 
