@@ -12,13 +12,22 @@ concurrency: pages
 jobs:
   build:
     runs-on: ubuntu-24.04
-    timeout-minutes: 20
+    timeout-minutes: 45
     steps:
       - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
         with:
           persist-credentials: false
-      - run: cargo install --locked mdbook@0.5.2
-      - run: mdbook build crates/book
+      # The Go release is exact, because a program's schedules depend on its build.
+      - uses: actions/setup-go@d35c59abb061a4a6fb18e82ac0862c26744d6ab5 # v5.5.0
+        with:
+          go-version: "1.26.8"
+          cache: false
+      - name: Install mdbook and micromamba
+        run: |
+          conda create --yes --prefix "$RUNNER_TEMP/conda" --override-channels \
+            --channel conda-forge mdbook=0.5.2 micromamba
+          echo "$RUNNER_TEMP/conda/bin" >> "$GITHUB_PATH"
+      - run: cargo xtask book
       - uses: actions/upload-pages-artifact@v3
         with:
           path: target/book

@@ -5,7 +5,7 @@
 
 use std::path::{Path, PathBuf};
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use xshell::{Shell, cmd};
 
 use crate::repo;
@@ -171,6 +171,12 @@ pub(crate) fn known_failures(sh: &Shell, server: &str) -> Result<String> {
         }
     }
     Ok(text)
+}
+
+/// Installs the release that has the bug `name`, and returns the directory of its programs.
+pub(crate) fn install_release_with(sh: &Shell, name: &str) -> Result<PathBuf> {
+    let release = RELEASES.iter().find(|release| release.bugs.contains(&name));
+    release.with_context(|| format!("no release has the bug {name}"))?.install(sh)
 }
 
 fn descriptions() -> PathBuf {

@@ -415,6 +415,10 @@ fn relative_links_resolve() {
             let directory = source.parent().expect("a file is in a directory");
             let target = if file.is_empty() { source.clone() } else { directory.join(file) };
             let problem = match target.canonicalize() {
+                // `cargo xtask book` generates these reports, and its test checks the links to them.
+                Err(_) if source == book.join("examples.md") && file.starts_with("examples/") => {
+                    continue;
+                }
                 Err(_) => "no such file",
                 Ok(target) if source.starts_with(&book) && !target.starts_with(&book) => {
                     "the target is not part of the published book"
