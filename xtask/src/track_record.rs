@@ -82,7 +82,7 @@ struct Bug {
     report: String,
     same_as: Option<String>,
     #[serde(default)]
-    by_hand: bool,
+    by_argument: bool,
     severity: Severity,
     kind: Kind,
     affects: String,
@@ -257,13 +257,13 @@ mod tests {
             };
             let method = match self.found_by {
                 Method::Sweep => "Sweep",
-                Method::Scenario => "Hand-written scenario",
+                Method::Scenario => "Directed scenario",
                 Method::Model => "Comparison with a model",
                 Method::Log => "Noticed in a run's log; no check reported it",
             };
             let port = self.same_as.as_ref().map(|other| format!(" ([inherited]({other}))"));
             let bug = format!("[{title}]({report}){}", port.unwrap_or_default());
-            let proof = if self.by_hand { " (by hand)" } else { "" };
+            let proof = if self.by_argument { " (by argument or test)" } else { "" };
             format!(
                 "| {bug} | {severity}{proof}{kind} | {affects}{latest} | {upstream} | {method} |\n"
             )

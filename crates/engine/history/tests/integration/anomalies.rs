@@ -1,4 +1,4 @@
-//! Hand-written examples of each anomaly, with the exact message that the checker must report.
+//! Small examples of each anomaly, with the exact message that the checker must report.
 
 use squall_history::{DetailedVerdict, History, OpId, Operation, Outcome, linearizable};
 use squall_system::{Op, Output, ReadPath};

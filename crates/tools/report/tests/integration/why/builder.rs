@@ -1,4 +1,4 @@
-//! A builder for short handwritten traces.
+//! A builder for short traces.
 
 use squall_history::{OpId, Outcome};
 use squall_report::why::Explanation;

@@ -1,4 +1,4 @@
-//! Tests of explanations on short handwritten traces.
+//! Tests of explanations on short traces.
 
 pub(crate) mod builder;
 mod corrupt;
