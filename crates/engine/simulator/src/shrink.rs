@@ -42,8 +42,9 @@
 //! A candidate with a different failure may have found a different bug. It is never adopted, but is
 //! returned in [`ShrinkResult::other_failures`].
 //!
-//! The shrinker is deterministic and reads no clock. Its event limit only determines where it stops, so
-//! a higher limit continues the same search.
+//! The shrinker is deterministic and reads no clock. For a library, its event limit only determines where it
+//! stops, so a higher limit continues the same search. For a server, a limit above the default selects the
+//! thorough search, which may take a different path.
 
 mod aim;
 mod certain;
