@@ -7,7 +7,7 @@ use std::path::Path;
 
 use squall_node::Config;
 use squall_scenario::{
-    Fault, Scenario, case_schema, check_settings, parse_scenario, scenario_schema,
+    Fault, Scenario, case_schema, check_settings, format_schema, parse_scenario, scenario_schema,
 };
 use squall_simulator::EffectivePlan;
 use squall_system::options::{OptionValue, SECOND};
@@ -151,13 +151,13 @@ fn checked_in_schemas_describe_the_built_in_node() {
         ("scenarios/scenario.schema.json", scenario_schema(Config::SUPPORT.options)),
         ("traces/case.schema.json", case_schema(Config::SUPPORT.options)),
     ];
-    for (name, expected) in schemas {
+    for (name, schema) in schemas {
         let path = root.join(name);
+        let expected = format_schema(&schema);
         if std::env::var_os("SQUALL_RECORD").is_some() {
-            fs::write(&path, serde_json::to_string_pretty(&expected).unwrap() + "\n").unwrap();
+            fs::write(&path, &expected).unwrap();
         }
-        let found: Option<serde_json::Value> =
-            fs::read_to_string(&path).ok().and_then(|text| serde_json::from_str(&text).ok());
+        let found = fs::read_to_string(&path).ok();
         assert!(found == Some(expected), "{name} is outdated; rerun with SQUALL_RECORD=1");
     }
 }

@@ -42,7 +42,9 @@ pub use declare::DurationSemantics;
 use declare::faults;
 pub use disk::{DataLoss, DiskFaultKind, DiskFaultOptions};
 pub use entry::{RandomFaultGenerator, ScriptedFault, fault_to_json};
-pub(crate) use entry::{fault_schema, scripted, swarm, swarm_document, swarm_schema};
+pub(crate) use entry::{
+    fault_schema, scheduling_definitions, scripted, swarm, swarm_document, swarm_schema,
+};
 pub use field::KnobValues;
 use field::{FaultField, part};
 pub use links::{LinkConditionsDistribution, LinkOptions, MessageSelector};

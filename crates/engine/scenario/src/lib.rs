@@ -75,7 +75,7 @@ pub use parse::{
 pub use plan::*;
 pub use requirements::{Evidence, Requirement};
 pub use scenario::*;
-pub use schema::{case_schema, scenario_schema};
+pub use schema::{case_schema, format_schema, scenario_schema};
 pub use stretch::stretch_scenario;
 pub use tier::TierName;
 pub use workload::*;

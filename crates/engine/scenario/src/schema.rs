@@ -2,6 +2,10 @@
 //!
 //! The schemas use draft-07, which TOML language servers support. They are weaker than the parser:
 //! for example, they don't check that a node exists or that a range is ordered.
+//!
+//! Users commit a copy, so it must be short enough to review. Its `definitions` have the types of
+//! values, such as `duration`, and the keys that all faults share, whose names have a dot, such as
+//! `fault.when`.
 
 use serde_json::{Value, json};
 use squall_system::options::{MAX_INT_OPTION, OptionValue as Plain};
@@ -10,7 +14,9 @@ use squall_trace::CoveragePoint;
 
 use crate::assertion::Assertion;
 use crate::expect::expect_schema;
-use crate::faults::{LinkOptions, endpoint_schemas, fault_schema, swarm_schema};
+use crate::faults::{
+    LinkOptions, endpoint_schemas, fault_schema, scheduling_definitions, swarm_schema,
+};
 use crate::known_failures::KnownFailure;
 use crate::parse::draw::DRAW_SECTIONS;
 use crate::scenario::{ClusterOptions, DiskOptions, FaultLimits, Limits};
@@ -181,6 +187,48 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
     schema
 }
 
+/// Formats a scenario or case schema as JSON with one line for each key, unless that key is a table.
+///
+/// A diff then shows the keys that have changed. The usual layout, with a line for each token, is
+/// several times as long.
+#[must_use]
+pub fn format_schema(schema: &Value) -> String {
+    format!("{}\n", format_value(schema, "", false))
+}
+
+/// Formats `value` for a line that begins with `indent`. `is_key_list` says whether its members are
+/// the keys of a table.
+fn format_value(value: &Value, indent: &str, is_key_list: bool) -> String {
+    let inner = format!("{indent}  ");
+    let lines = |items: Vec<String>| items.join(&format!(",\n{inner}"));
+
+    match value {
+        Value::Object(members) if is_key_list || has_keys(value) => {
+            let members = members.iter().map(|(name, member)| {
+                let text = format_value(member, &inner, name == "properties");
+                format!("{}: {text}", json!(name))
+            });
+            format!("{{\n{inner}{}\n{indent}}}", lines(members.collect()))
+        }
+        Value::Array(items) if has_keys(value) => {
+            let items = items.iter().map(|item| format_value(item, &inner, false));
+            format!("[\n{inner}{}\n{indent}]", lines(items.collect()))
+        }
+        _ => value.to_string(),
+    }
+}
+
+/// Returns whether a part of a schema describes the keys of a table, at any depth.
+fn has_keys(value: &Value) -> bool {
+    match value {
+        Value::Object(members) => {
+            members.contains_key("properties") || members.values().any(has_keys)
+        }
+        Value::Array(items) => items.iter().any(has_keys),
+        _ => false,
+    }
+}
+
 fn definitions() -> Value {
     let tier = format!("tier:{}", crate::tier::NAME_PATTERN);
     let targets = format!("leader|follower|any|all|non-voter|subject|peer|{tier}");
@@ -205,7 +253,7 @@ fn definitions() -> Value {
         table(&[], endpoint_schemas()),
     ]);
 
-    object(properties! {
+    let values = properties! {
         /// A duration, such as "100ns", "5us", "10ms", "1.5s" or "2m".
         "duration": matching("^[0-9]+(\\.[0-9]+)? ?(ns|us|µs|ms|s|m|h)$"),
         /// A duration, or a range [min, max] of durations.
@@ -237,7 +285,8 @@ fn definitions() -> Value {
         "delay": delay(),
         /// A string, or { hex = "00ff" } for binary data.
         "bytes": any_of([text(), table(&["hex"], [("hex", text())])]),
-    })
+    };
+    object([values, scheduling_definitions()].concat())
 }
 
 fn delay() -> Value {

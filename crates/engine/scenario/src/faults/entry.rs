@@ -23,9 +23,6 @@ use crate::syntax::schema::{
 };
 use crate::syntax::source::Node;
 
-const UNTIL: &str = "The condition that ends the fault or restarts a crashed node, given as an event filter or \
-     a table. If `until` is set, the `for` key is optional and acts as a timeout.";
-
 const MAX_LIMIT: u64 = 1_000_000;
 
 /// A generator of random faults of one kind, as configured by a `[[swarm]]` table in a scenario.
@@ -332,24 +329,38 @@ pub(crate) fn swarm_document(swarm: &RandomFaultGenerator) -> Json {
     json!({ swarm.fault.kind().name(): fields })
 }
 
-/// Returns the JSON schema of a `[[swarm]]` entry.
-pub(crate) fn swarm_schema() -> Json {
-    let times = properties! {
+/// Returns the schema definitions of the keys that schedule a fault. Every kind of fault refers to
+/// these, because a copy for each kind would make up most of the schema.
+pub(crate) fn scheduling_definitions() -> Vec<(&'static str, Json)> {
+    properties! {
         /// The conditions that can trigger a generated fault. Each fault picks one at random and
         /// waits for it. By default, faults start at random times.
-        "when": one_or_more(TriggerCondition::schema()),
+        "swarm.when": one_or_more(TriggerCondition::schema()),
         /// The probability that a given seed uses this fault generator at all.
-        "on": reference("chance"),
+        "swarm.on": reference("chance"),
         /// The mean time between the end of one generated fault and the start of the next. If this
         /// is a range, each seed samples its own mean from it. An entry with `limit` and `when`
         /// may omit it, and all its faults then wait for their triggers from the start of the run.
-        "every": reference("durations"),
+        "swarm.every": reference("durations"),
         /// The maximum number of faults that this generator adds to a run. Default: unlimited.
-        "limit": int(1, MAX_LIMIT),
+        "swarm.limit": int(1, MAX_LIMIT),
         /// The probability that a generated fault waits for a random protocol event. Such a fault
         /// ignores `when`, and usually targets a node involved in the event. Default: 0.
-        "aimed": reference("chance"),
-    };
+        "swarm.aimed": reference("chance"),
+        /// The start time of the fault. If the fault has a `when` condition, Squall starts watching
+        /// for that condition at this time, which then defaults to 0s.
+        "fault.at": reference("duration"),
+        "fault.when": TriggerCondition::schema(),
+        /// The condition that ends the fault or restarts a crashed node, given as an event filter or
+        /// a table. If `until` is set, the `for` key is optional and acts as a timeout.
+        "fault.until": TriggerCondition::schema_once(),
+    }
+}
+
+/// Returns the JSON schema of a `[[swarm]]` entry.
+pub(crate) fn swarm_schema() -> Json {
+    let times = ["when", "on", "every", "limit", "aimed"];
+    let times = times.map(|key| (key, reference(&format!("swarm.{key}"))));
     one_kind(&[], &[], &kinds(true, "durations", &times))
 }
 
@@ -365,12 +376,7 @@ pub(crate) fn fault_schema() -> Json {
         /// inconclusive.
         "optional": flag(),
     };
-    let times = properties! {
-        /// The start time of the fault. If the fault has a `when` condition, Squall starts watching
-        /// for that condition at this time, which then defaults to 0s.
-        "at": reference("duration"),
-        "when": TriggerCondition::schema(),
-    };
+    let times = [("at", reference("fault.at")), ("when", reference("fault.when"))];
     one_kind(&common, &[], &kinds(false, "duration", &times))
 }
 
@@ -393,7 +399,7 @@ fn kinds(
         let can_end_early =
             matches!(spec.timing, DurationSemantics::Lasting | DurationSemantics::Downtime);
         if !is_swarm && can_end_early {
-            fields.push(("until", described(TriggerCondition::schema_once(), UNTIL)));
+            fields.push(("until", reference("fault.until")));
         }
         fields.extend((spec.keys)(is_swarm));
 

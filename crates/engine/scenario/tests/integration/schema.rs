@@ -6,7 +6,7 @@ use std::fs;
 use std::path::Path;
 
 use serde_json::{Value, json};
-use squall_scenario::{case_schema, parse_scenario, scenario_schema};
+use squall_scenario::{case_schema, format_schema, parse_scenario, scenario_schema};
 
 /// Validates a value against the subset of draft-07 that our schemas use. Ignores `pattern`.
 fn accepts(root: &Value, schema: &Value, value: &Value) -> bool {
@@ -68,7 +68,28 @@ fn undescribed_keys(table: &Value, prefix: &str) -> Vec<String> {
 
 #[test]
 fn every_key_has_a_description() {
-    assert_eq!(undescribed_keys(&scenario_schema(&[]), ""), [""; 0]);
+    let schema = scenario_schema(&[]);
+    assert_eq!(undescribed_keys(&schema, ""), [""; 0]);
+
+    let definitions = json!({ "properties": schema["definitions"] });
+    assert_eq!(undescribed_keys(&definitions, ""), [""; 0]);
+}
+
+#[test]
+fn formatted_schemas_are_complete_and_short_enough_to_review() {
+    for schema in [scenario_schema(&[]), case_schema(&[])] {
+        let text = format_schema(&schema);
+        assert_eq!(serde_json::from_str::<Value>(&text).unwrap(), schema);
+        assert!(text.lines().count() < 2_000, "{} lines", text.lines().count());
+    }
+}
+
+#[test]
+fn keys_that_all_faults_share_are_described_once() {
+    let text = format_schema(&scenario_schema(&[]));
+    for description in ["The start time of the fault", "The condition that ends", "The mean time"] {
+        assert_eq!(text.matches(description).count(), 1, "{description}");
+    }
 }
 
 #[test]
@@ -129,6 +150,8 @@ fn schema_rejects_misspelled_keys() {
         json!({ "about": "x", "net": { "los": 0.1 } }),
         json!({ "about": "x", "fault": [{ "partiton": { "at": "1s", "for": "1s" } }] }),
         json!({ "about": "x", "fault": [{ "crash": { "at": "1s" } }] }),
+        json!({ "about": "x", "fault": [{ "crash": { "when": { "evnt": "x" }, "for": "1s" } }] }),
+        json!({ "about": "x", "fault": [{ "crash": { "at": "1s", "until": { "times": 2 } } }] }),
         json!({ "about": "x", "net": { "delay": { "dist": "fixed", "min": "1s" } } }),
     ] {
         assert!(!accepts(&schema, &schema, &bad), "{bad}");

@@ -374,8 +374,7 @@ fn ignored_paths(template: Template<'_>) -> Vec<&'static str> {
 }
 
 fn repository_files(workflow: Option<String>, usage: Usage, options: &[OptionSpec]) -> Vec<Part> {
-    let schema = serde_json::to_string_pretty(&squall_scenario::scenario_schema(options))
-        .expect("a JSON value is serializable");
+    let schema = squall_scenario::format_schema(&squall_scenario::scenario_schema(options));
     let scenario = include_str!("init/scenario.toml")
         .replace("# SETUP\n", usage.setup)
         .replace("# SUT\n", usage.sut)
@@ -384,7 +383,7 @@ fn repository_files(workflow: Option<String>, usage: Usage, options: &[OptionSpe
 
     let mut files = vec![
         Part::starter(SCENARIO, scenario),
-        Part::generated("scenarios/scenario.schema.json", schema + "\n"),
+        Part::generated("scenarios/scenario.schema.json", schema),
     ];
     if let Some(text) = workflow {
         files.extend([Part::starter(WORKFLOW, text), known_failures_file()]);

@@ -5,6 +5,7 @@ use std::fmt::Display;
 
 use clap::ValueEnum;
 use squall::internal::{built_in, lookup};
+use squall_scenario::{case_schema, format_schema, scenario_schema};
 use squall_trace::{CoveragePoint, EventKind};
 
 use crate::context::Context;
@@ -246,17 +247,16 @@ fn scenarios(context: &Context) -> String {
 /// Runs `squall schema`.
 pub(crate) fn schema(what: SchemaFormat, context: &Context) -> Result<u8, CommandError> {
     let options = context.systems.declared_options();
-    let schema = match what {
-        SchemaFormat::Scenario => squall_scenario::scenario_schema(options),
-        SchemaFormat::Case => squall_scenario::case_schema(options),
-        SchemaFormat::Trace => squall_trace::trace_schema(),
-        SchemaFormat::Result => squall_sweep::run_record_schema(),
-        SchemaFormat::Summary => squall_sweep::summary_schema(),
-        SchemaFormat::Protocol => squall_subprocess::protocol_schema(),
-        SchemaFormat::Server => squall_server::description_schema(),
+    let text = match what {
+        SchemaFormat::Scenario => format_schema(&scenario_schema(options)),
+        SchemaFormat::Case => format_schema(&case_schema(options)),
+        SchemaFormat::Trace => format!("{:#}\n", squall_trace::trace_schema()),
+        SchemaFormat::Result => format!("{:#}\n", squall_sweep::run_record_schema()),
+        SchemaFormat::Summary => format!("{:#}\n", squall_sweep::summary_schema()),
+        SchemaFormat::Protocol => format!("{:#}\n", squall_subprocess::protocol_schema()),
+        SchemaFormat::Server => format!("{:#}\n", squall_server::description_schema()),
     };
 
-    let text = serde_json::to_string_pretty(&schema).expect("a JSON value is serializable");
-    output::print_listing(&format!("{text}\n"))?;
+    output::print_listing(&text)?;
     Ok(exit::PASS)
 }

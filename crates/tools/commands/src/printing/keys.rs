@@ -66,6 +66,11 @@ fn collect_keys(schema: &Value, table: &Value, path: &str, keys: &mut Vec<KeyDoc
     let Some(properties) = table["properties"].as_object() else { return };
     for (name, value) in properties {
         let path = if path.is_empty() { name.clone() } else { format!("{path}.{name}") };
+        // A definition with a dot in its name is a key that several tables share, and not a type.
+        let value = match definition(schema, value) {
+            Some((name, key)) if name.contains('.') => key,
+            _ => value,
+        };
         let about = value["description"].as_str();
         let about = about.or_else(|| definition(schema, value)?.1["description"].as_str());
         keys.push(KeyDoc {
