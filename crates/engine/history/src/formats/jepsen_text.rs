@@ -59,7 +59,7 @@ enum LineKind<'a> {
 /// Reads a `history.txt`.
 pub(super) fn read(text: &str, hints: &FormatHints) -> Result<ImportedHistory, HistoryFileError> {
     let classify = |line| {
-        if is_operation(line) || looks_like_operation(line) {
+        if is_operation(line) || looks_like_operation(line) || contains_operation(line) {
             LineKind::Operation(line)
         } else {
             LineKind::Continued
@@ -80,12 +80,13 @@ pub(super) fn read_log(
     hints: &FormatHints,
 ) -> Result<ImportedHistory, HistoryFileError> {
     let classify = |line| {
-        if is_entry(line) {
-            message(line).map_or(LineKind::Other, LineKind::Operation)
-        } else if looks_like_operation(line) {
+        // The programs that a test starts print to the same file, and don't always end their lines.
+        // An operation's entry can therefore follow any text.
+        if let Some(fields) = message(line) {
+            LineKind::Operation(fields)
+        } else if !is_entry(line) && looks_like_operation(line) {
             LineKind::Continued
         } else {
-            // The programs that a test starts print to the same file.
             LineKind::Other
         }
     };
@@ -127,6 +128,17 @@ fn message(entry: &str) -> Option<&str> {
 fn looks_like_operation(line: &str) -> bool {
     let mut words = line.split_whitespace();
     words.next().is_some_and(is_number) && words.next().is_none_or(|word| word.starts_with(':'))
+}
+
+/// Returns whether `line` has a process number, a type and a function, even after other text. Such a
+/// line must not pass for the continuation of an error.
+fn contains_operation(line: &str) -> bool {
+    let words = Vec::from_iter(line.split_whitespace());
+    words.windows(3).any(|fields| {
+        fields[0].ends_with(|c: char| c.is_ascii_digit())
+            && TYPES.contains(&fields[1])
+            && fields[2].starts_with(':')
+    })
 }
 
 /// Converts each operation in `text` to an EDN map, and passes it to `visit`. `line_of` classifies

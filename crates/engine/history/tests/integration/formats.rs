@@ -300,6 +300,23 @@ fn malformed_text_line_is_reported_with_line_number() {
 }
 
 #[test]
+fn operation_after_stray_output_is_read_or_rejected() {
+    let entry = "2024-05-01 12:00:00,000{GMT}\tINFO\t[jepsen worker 3] jepsen.util: ";
+    for stray in [".", "\u{1b}[0m", "waiting for n1... ", "50%\r"] {
+        let log = format!("{entry}0\t:invoke\t:read\tnil\n{stray}{entry}0\t:ok\t:read\t1\n");
+        assert_eq!(outcomes(&parse_history(&log)), ["get 1"], "{log}");
+
+        // In `history.txt`, the line could pass for the rest of the error before it.
+        let text = format!(
+            "0\t:invoke\t:read\tnil\n1\t:invoke\t:write\t1\n1\t:info\t:write\t1\ttimeout\n\
+             {stray}0\t:ok\t:read\t1\n"
+        );
+        let error = formats::parse_history(text.as_bytes(), &FormatHints::default()).unwrap_err();
+        assert_eq!(error.line, Some(4), "{error}");
+    }
+}
+
+#[test]
 fn jepsen_log_may_contain_bytes_of_another_encoding() {
     let entry = b"INFO [2026-03-14 10:50:14,100] jepsen worker 0 - jepsen.util 0\t";
     let write = |value: &[u8]| {
