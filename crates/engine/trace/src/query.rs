@@ -6,8 +6,8 @@
 //!
 //! | Condition | Matches |
 //! |---|---|
-//! | `node:n1` | events that involve the node, including messages that it sends or receives |
-//! | `from:n1`, `to:n3` | message events with this sender or receiver |
+//! | `node:n1` | events that involve the node, including messages and snapshots that it sends or receives |
+//! | `from:n1`, `to:n3` | messages and snapshots with this sender or receiver |
 //! | `client:c2` | events that belong to one of the client's operations |
 //! | `op:c2.4` | events that belong to the operation, and violations that involve it |
 //! | `msg:n1>n3#88` | events for this message |
@@ -20,6 +20,7 @@
 //! | `term:2`, `index:>=9`, `seq:1..5` | events that have this field, with a value in the range |
 //! | `t:1.2s..1.5s`, `t:>1s` | events in this time range |
 //! | `word`, `"some text"` | events whose [text form](crate::text::format_event_line) contains the text, ignoring case |
+//! | `"checksum*mismatch"` | the same, with any text in place of the `*` |
 //!
 //! A system's log records have the kind `k:log`, and also match `node:`, `seq:`, `t:` and text. So do
 //! the lines of a server, which are events and can therefore trigger faults.
@@ -28,6 +29,7 @@
 
 mod audit;
 
+use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
 use squall_history::OpId;
@@ -38,7 +40,7 @@ use squall_system::{EntryKind, MessageKind, MessageName, Named, RaftEvent, RaftT
 use crate::codec::{KindName, KindTable};
 use crate::event::{Event, EventKind};
 use crate::quantity::parse_duration;
-use crate::subject::{EventSubject, MessageId};
+use crate::subject::MessageId;
 use crate::text::{format_event_line, format_log_line};
 
 pub use audit::{FilterAudit, RunSize};
@@ -85,7 +87,30 @@ enum Predicate {
     Role(Role),
     Entry(EntryKind),
     Number(Number, Range),
-    Text(String),
+    Text(TextPattern),
+}
+
+/// Lowercase pieces of text that a line must contain in this order.
+#[derive(Clone, Debug, PartialEq, Eq)]
+struct TextPattern(Vec<String>);
+
+impl TextPattern {
+    /// Splits `text` at each `*`. The `.*` of a regular expression means the same.
+    fn new(text: &str) -> TextPattern {
+        let text = normalize(text).replace(".*", "*");
+        TextPattern(text.split('*').map(str::to_owned).collect())
+    }
+
+    fn is_in(&self, line: &str) -> bool {
+        let line = normalize(line);
+        let mut pieces = self.0.iter();
+        pieces.try_fold(line.as_str(), |rest, piece| Some(rest.split_once(piece)?.1)).is_some()
+    }
+}
+
+/// Converts text to lowercase, and its control characters to the spaces that summaries show.
+fn normalize(text: &str) -> String {
+    text.to_lowercase().replace(char::is_control, " ")
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -121,8 +146,9 @@ impl Query {
                 Some(rest) if !rest.is_empty() => (false, rest),
                 _ => (true, word),
             };
-            let test =
-                parse_predicate(word).map_err(|message| QueryError { offset: start, message })?;
+            let error = |message| QueryError { offset: start, message };
+            check_quoting(word).map_err(error)?;
+            let test = parse_predicate(word).map_err(error)?;
             terms.push(Term { offset: start, expected: wanted, test });
         }
         Ok(Query { text: text.to_owned(), terms })
@@ -140,6 +166,15 @@ impl Query {
         self.terms.iter().all(|term| term.test.matches(event) == term.expected)
     }
 
+    /// Returns `true` if an event that has no time or sequence number yet could match once it has.
+    #[must_use]
+    pub fn may_match_pending(&self, event: &Event) -> bool {
+        self.terms.iter().all(|term| {
+            matches!(term.test, Predicate::Number(Number::Seq | Number::Time, _))
+                || term.test.matches(event) == term.expected
+        })
+    }
+
     /// Returns `true` if a log record satisfies every condition in this filter.
     #[must_use]
     pub fn matches_log(&self, record: &LogRecord) -> bool {
@@ -148,7 +183,7 @@ impl Query {
             Predicate::Kind(kind) => kind == LOG_KIND,
             Predicate::Number(Number::Seq, range) => range.contains(Some(record.turn.events)),
             Predicate::Number(Number::Time, range) => range.contains(Some(record.turn.at)),
-            Predicate::Text(text) => format_log_line(record).to_lowercase().contains(text.as_str()),
+            Predicate::Text(text) => text.is_in(&format_log_line(record)),
             _ => false,
         };
         self.terms.iter().all(|term| matches(&term.test) == term.expected)
@@ -162,7 +197,7 @@ impl Query {
             Predicate::Kind(family) => is_in_family(&line.kind, family),
             Predicate::Number(Number::Seq, range) => range.contains(Some(line.events)),
             Predicate::Number(Number::Time, range) => range.contains(Some(line.at)),
-            Predicate::Text(text) => line.format_line().to_lowercase().contains(text.as_str()),
+            Predicate::Text(text) => text.is_in(&line.format_line()),
             _ => false,
         };
         self.terms.iter().all(|term| matches(&term.test) == term.expected)
@@ -197,13 +232,55 @@ fn next_term(text: &str, start: usize) -> Result<(&str, usize), QueryError> {
     Ok((&text[start..], text.len()))
 }
 
+/// Rejects a condition that is quoted as in another language. Its marks would count as text, so it
+/// would match nothing, and a `never` would hold.
+fn check_quoting(word: &str) -> Result<(), String> {
+    let value = match word.split_once(':') {
+        Some((key, value)) if KEYS.contains(&key) => value,
+        _ => word,
+    };
+    if value.starts_with(['\'', '‘', '“', '„']) || value.starts_with("\\\"") {
+        return Err(format!(
+            "invalid quotes in `{word}`: put text in plain double quotes, as in \"some text\""
+        ));
+    }
+
+    let mut unquoted = word.split('"').step_by(2);
+    if unquoted.any(|text| text.contains('*')) {
+        return Err(format!(
+            "invalid `*` in `{word}`: it only stands for any text in a quoted search, as in \
+             \"checksum*mismatch\""
+        ));
+    }
+    Ok(())
+}
+
 /// Parses the value of a `k:` condition, which is an event kind such as `raft.role` or a family of
 /// kinds such as `raft`.
 fn parse_kind(value: &str) -> Result<Predicate, String> {
-    if value != LOG_KIND && !KIND_NAMES.iter().any(|name| is_in_family(name, value)) {
-        return Err(unknown_name_error("event kind", value, &KIND_NAMES));
+    if value == LOG_KIND || KIND_NAMES.iter().any(|name| is_in_family(name, value)) {
+        return Ok(Predicate::Kind(value.into()));
     }
-    Ok(Predicate::Kind(value.into()))
+
+    let family_of = |name: &'static str| name.split('.').next().unwrap_or(name);
+    let families = BTreeSet::from_iter(KIND_NAMES.iter().copied().map(family_of));
+    let families = Vec::from_iter(families);
+
+    // Suggest a similar name, or one whose family has been left out, as in `k:crash`.
+    let similar = crate::closest_match(value, &[&KIND_NAMES[..], &families[..]].concat());
+    let suffix = format!(".{value}");
+    let completed = KIND_NAMES.iter().copied().find(|name| name.ends_with(&suffix));
+    if let Some(name) = completed.or(similar) {
+        return Err(format!("unknown event kind `{value}`; did you mean `{name}`?"));
+    }
+
+    // There are too many kinds to list, so show those of the given family, or else the families.
+    let family = value.split('.').next().unwrap_or(value);
+    let mut members = KIND_NAMES.clone();
+    members.retain(|name| is_in_family(name, family));
+    let (what, names) =
+        if members.is_empty() { ("one of the families", families) } else { ("one of", members) };
+    Err(format!("unknown event kind `{value}`; expected {what}: {}", names.join(", ")))
 }
 
 /// Formats the error for an unknown name, with a suggestion if there is a similar one.
@@ -216,7 +293,7 @@ fn unknown_name_error(what: &str, word: &str, known: &[&str]) -> String {
 fn parse_predicate(word: &str) -> Result<Predicate, String> {
     let (key, value) = match word.split_once(':') {
         Some(condition) if !word.starts_with('"') => condition,
-        _ => return Ok(Predicate::Text(word.replace('"', "").to_lowercase())),
+        _ => return Ok(Predicate::Text(TextPattern::new(&word.replace('"', "")))),
     };
 
     let expected = |what: &str| format!("invalid condition `{word}`: expected {what}");
@@ -332,8 +409,8 @@ impl Predicate {
         let about = || kind.subject();
         match self {
             Predicate::Node(id) => involves_node(kind, *id),
-            Predicate::From(id) => about().message.is_some_and(|message| message.from == *id),
-            Predicate::To(id) => about().message.is_some_and(|message| message.to == *id),
+            Predicate::From(id) => endpoints(kind).is_some_and(|(from, _)| from == *id),
+            Predicate::To(id) => endpoints(kind).is_some_and(|(_, to)| to == *id),
             Predicate::Client(id) => about().op.is_some_and(|op| op.client == *id),
             Predicate::Op(id) => match kind {
                 EventKind::Violation { found } => found.ops.contains(id),
@@ -367,9 +444,7 @@ impl Predicate {
                 range.contains(about().term.map(|term| RaftTerm(term).number()))
             }
             Predicate::Number(Number::Index, range) => range.contains(about().index),
-            Predicate::Text(text) => {
-                format_event_line(event).to_lowercase().contains(text.as_str())
-            }
+            Predicate::Text(text) => text.is_in(&format_event_line(event)),
         }
     }
 }
@@ -383,10 +458,20 @@ pub fn involves_node(kind: &EventKind, id: u64) -> bool {
         EventKind::Violation { found } => found.nodes.contains(&id),
         EventKind::AdminInvoke { admin, .. } => admin.nodes().contains(id),
         EventKind::FaultStart { detail, .. } => detail.nodes.contains(id),
-        _ => match kind.subject() {
-            EventSubject { message: Some(message), .. } => message.from == id || message.to == id,
-            about => about.node == Some(id),
+        _ => match endpoints(kind) {
+            Some((from, to)) => from == id || to == id,
+            None => kind.subject().node == Some(id),
         },
+    }
+}
+
+/// Returns the sender and the receiver of a message or a snapshot.
+fn endpoints(kind: &EventKind) -> Option<(u64, u64)> {
+    match kind {
+        EventKind::Raft { node, raft_event: RaftEvent::SnapshotSent { to, .. } } => {
+            Some((*node, *to))
+        }
+        _ => kind.subject().message.map(|message| (message.from, message.to)),
     }
 }
 
@@ -575,10 +660,57 @@ mod tests {
         for right in ["k:raft.role", "k:raft", "k:msg", "k:op.ok", "k:phase"] {
             assert!(Query::parse(right).is_ok(), "{right}");
         }
-        let wrong = Query::parse("k:raft.rolle").unwrap_err();
-        assert!(wrong.message.contains("did you mean `raft.role`"), "{wrong}");
-        for wrong in ["k:", "k:raf", "k:raft.", "k:nothing"] {
-            assert!(Query::parse(wrong).unwrap_err().message.contains("msg.send"), "{wrong}");
+        for (wrong, advice) in [
+            ("k:raft.rolle", "did you mean `raft.role`?"),
+            ("k:raf", "did you mean `raft`?"),
+            ("k:crash", "did you mean `node.crash`?"),
+            ("k:raft.everything", "raft.vote"),
+            ("k:nothing", "msg, node"),
+            ("k:", "msg, node"),
+        ] {
+            let message = Query::parse(wrong).unwrap_err().message;
+            assert!(message.contains(advice) && !message.contains("msg.send"), "{message}");
+        }
+    }
+
+    #[test]
+    fn quotes_of_other_languages_are_rejected() {
+        for wrong in ["'bad page'", "-'bad'", "name:'x'", "“bad page”", r#"\"bad page\""#] {
+            assert!(Query::parse(wrong).unwrap_err().message.contains("double quotes"), "{wrong}");
+        }
+        for wrong in ["bad*page", "name:Msg*", "k:raft.*", "\"bad\"*"] {
+            assert!(Query::parse(wrong).unwrap_err().message.contains("`*`"), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn star_in_quoted_text_stands_for_any_text() {
+        let text = "can't read 'a': checksum 7 mismatch in (*fsm).Apply";
+        let log =
+            || EventKind::Log { node: 1, program: "".into(), text: text.into(), unusual: false };
+        for query in ["\"sum*mis\"", "\"sum.*mis\"", "\"(*fsm).apply\"", "can't \"'a'\""] {
+            assert!(matches(query, log()), "{query}");
+        }
+        assert!(!matches("\"mismatch*checksum\"", log()));
+    }
+
+    #[test]
+    fn snapshot_has_a_sender_and_a_recipient() {
+        let raft_event = RaftEvent::SnapshotSent { to: 4, index: 9 };
+        for (condition, expected) in [
+            ("node:n4", true),
+            ("node:n1", true),
+            ("from:n1 to:n4", true),
+            ("to:n1", false),
+            ("node:n2", false),
+        ] {
+            let query = format!("k:raft.snap-sent {condition}");
+            assert_eq!(Query::parse(&query).unwrap().check_satisfiable(), Ok(()));
+            assert_eq!(
+                matches(&query, EventKind::Raft { node: 1, raft_event }),
+                expected,
+                "{query}"
+            );
         }
     }
 

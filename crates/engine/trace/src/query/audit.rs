@@ -57,7 +57,8 @@ impl Query {
         // The words that an event can contain depend on its kind, so text is checked only after all
         // conditions have narrowed the kinds.
         for term in self.terms.iter().filter(|term| term.expected) {
-            let Predicate::Text(text) = &term.test else { continue };
+            let Predicate::Text(pattern) = &term.test else { continue };
+            let text = &pattern.0.join("*");
             if text.contains('.') && KIND_NAMES.contains(&text.as_str()) {
                 return error(term.offset, &format!("to select a kind of event, write `k:{text}`"));
             }
@@ -81,7 +82,8 @@ impl super::Term {
         match &self.test {
             Kind(family) => super::is_in_family(kind, family) == self.expected,
             _ if !self.expected => true,
-            From(_) | To(_) | Message(_) | Type(_) => kind.starts_with("msg."),
+            From(_) | To(_) => kind.starts_with("msg.") || kind == "raft.snap-sent",
+            Message(_) | Type(_) => kind.starts_with("msg."),
             Name(_) => {
                 ["msg.", "program.", "app.sometimes"].iter().any(|start| kind.starts_with(start))
             }
@@ -195,8 +197,9 @@ impl FilterAudit {
             Predicate::Number(Number::Time, range) if range.from > self.end => {
                 Some(format!("the run ended at {}, before its `t:` range", format_time(self.end)))
             }
-            Predicate::Text(ref text) if !self.has_kind => Some(format!(
-                "no event contains \"{text}\"; check the spelling, and add a `k:` condition"
+            Predicate::Text(ref pattern) if !self.has_kind => Some(format!(
+                "no event contains \"{}\"; check the spelling, and add a `k:` condition",
+                pattern.0.join("*")
             )),
             _ => None,
         }
