@@ -205,3 +205,50 @@ fn lists_are_valid_and_only_those_of_the_benchmark_are_broad() {
         }
     }
 }
+
+#[test]
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+fn suggested_entry_does_not_hide_another_failure_with_its_signature() {
+    let tmp = crate::test_dir::TestDir::empty("shared-signature");
+    tmp.write("calm.toml", "about = 'Calm.'\ncluster.nodes = 1\nlimits.duration = '3s'");
+    tmp.write("known.toml", "");
+    let sweep = |script: &str| {
+        let description = format!(
+            "command = ['sh', '-c', \'\'\'echo ready; sleep 2; {script}; exec sleep 1000\'\'\']\n\
+             single-node = true\nvolatile = true\nelection-timeout = '100ms'\nlog.ready = 'ready'"
+        );
+        tmp.write("sh.toml", description);
+        let flags = "--seeds 1..2 -j1 -v --sut server:sh.toml --known-failures known.toml";
+        run(&tmp, &format!("sweep calm.toml {flags}"))
+    };
+
+    let assertion = |message: &str| {
+        let fields = r#""assert_type":"always","hit":true,"must_hit":true,"condition":false"#;
+        let line = format!(r#"{{"antithesis_assert":{{{fields},"message":"{message}"}}}}"#);
+        format!("echo '{line}' >> $ANTITHESIS_SDK_LOCAL_OUTPUT")
+    };
+    let [at_most, differs] = ["applied <= commit", "applied != commit"].map(assertion);
+    let exit = |index: u32, reason: &str| {
+        format!(
+            "echo FATAL the state machine could not apply the entry {index} as it {reason}; exit 1"
+        )
+    };
+
+    // A sweep reports both assertions, and its entries tolerate both.
+    let both = format!("{at_most}; {differs}");
+    let red = sweep(&both);
+    assert!(red.code == 100 && red.stdout.contains("also, in calm seed 1:"), "{red:?}");
+    tmp.write("known.toml", pasted_entries(&red.stdout));
+    assert_eq!(sweep(&both).code, 0);
+
+    // An entry tolerates its own failure with other numbers, but no other failure.
+    for (first, again, other) in [
+        (at_most.clone(), at_most, both),
+        (exit(7, "has expired"), exit(12, "has expired"), exit(7, "is missing")),
+    ] {
+        tmp.write("known.toml", "");
+        tmp.write("known.toml", pasted_entries(&sweep(&first).stdout));
+        assert_eq!(sweep(&again).code, 0, "{again}");
+        assert_eq!(sweep(&other).code, 100, "{other}");
+    }
+}

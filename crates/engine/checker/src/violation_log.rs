@@ -1,14 +1,14 @@
 //! The violations found in a run.
 //!
-//! Only the first violation with each signature and subject is kept. Once a run is broken it tends
-//! to stay broken, and thousands of repeats would bury the original failure.
+//! Only the first violation with each signature, subject and [`Wording`] is kept. Once a run is broken
+//! it tends to stay broken, and thousands of repeats would bury the original failure.
 
 use std::collections::BTreeSet;
 
 use squall_history::OpId;
 use squall_system::{Nanos, NodeId, RaftEvent, RaftEventKind, RaftEventKinds};
 use squall_trace::violation::ViolationKind;
-use squall_trace::{CheckId, Event, Signature, Subject, Violation};
+use squall_trace::{CheckId, Event, Signature, Subject, Violation, Wording};
 
 /// A kind of violation that is inferred from Raft events.
 pub(crate) trait Invariant: ViolationKind {
@@ -49,14 +49,14 @@ pub(crate) struct NodeEvent<'a> {
     pub(crate) raft_event: &'a RaftEvent,
 }
 
-/// The violations of a run, in order of discovery and deduplicated by signature and subject.
+/// The violations of a run, in order of discovery and without repetitions.
 #[derive(Debug, Default)]
 pub(crate) struct ViolationLog {
     found: Vec<Violation>,
     /// The number of violations at the start of `found` whose time and log index have already been
     /// filled in.
     annotated: usize,
-    seen: BTreeSet<(Signature, Subject)>,
+    seen: BTreeSet<(Signature, Subject, Option<Wording>)>,
     /// The kinds of Raft event that the system has declared or emitted so far.
     pub(crate) reported: RaftEventKinds,
     /// The kinds of Raft event that the system reports but the checks can't interpret, because
@@ -84,14 +84,15 @@ impl ViolationLog {
             && !(inputs.needs_conf_index && self.lacks_conf_index)
     }
 
-    /// Adds a violation, unless one with the same signature and subject has already been added.
+    /// Adds a violation, unless one with the same signature, subject and wording has already been added.
     ///
     /// # Panics
     ///
     /// Panics if the violation cites no events as evidence.
     pub(crate) fn add(&mut self, violation: Violation) {
         assert!(!violation.core.is_empty(), "violation has no evidence: {}", violation.message);
-        if self.seen.insert((violation.signature.clone(), violation.subject())) {
+        let wording = violation.signature.wording(&violation.message);
+        if self.seen.insert((violation.signature.clone(), violation.subject(), wording)) {
             self.found.push(violation);
         }
     }
@@ -99,7 +100,7 @@ impl ViolationLog {
     /// Lets the next process of `node` report the crashes of its earlier ones again. The same
     /// message may then have other circumstances, and another cause.
     pub(crate) fn start(&mut self, node: NodeId) {
-        self.seen.retain(|(signature, subject)| {
+        self.seen.retain(|(signature, subject, _)| {
             *subject != Subject::Node(node) || signature.check() != Some(CheckId::Sut)
         });
     }

@@ -25,14 +25,17 @@ use squall_system::{Nanos, NodeId, NodeSet};
 use squall_trace::query::involves_node;
 use squall_trace::{
     Event, EventKind, FaultId, Inconclusive, InconclusiveCause, Query, Status, Subject, Verdict,
-    Violation,
+    Violation, Wording,
 };
 
 use crate::known_failures::KnownFailure;
 use crate::scenario::Scenario;
 
-/// The most subjects that a run reports for each signature and status.
+/// The most subjects that a run reports for each signature, status and wording.
 pub const MAX_SUBJECTS: usize = 8;
+
+/// The most wordings that a run reports for each signature and status.
+const MAX_WORDINGS: usize = 8;
 
 /// Judges the violations of one run. It must [observe](Self::observe) the run's events first.
 #[derive(Debug)]
@@ -120,16 +123,24 @@ impl<'a> Judge<'a> {
     }
 
     /// Assigns a status to each violation. Returns the first one for each signature, set of
-    /// circumstances, status and subject, up to [`MAX_SUBJECTS`].
+    /// circumstances, status, [`Wording`] and subject, up to [`MAX_SUBJECTS`].
     ///
     /// Known violations therefore never displace a new one.
     #[must_use]
     pub fn judge(&self, mut violations: Vec<Violation>) -> Vec<Violation> {
-        let mut reported: BTreeMap<(String, Status), BTreeSet<Subject>> = BTreeMap::new();
+        type SubjectsByWording = BTreeMap<Option<Wording>, BTreeSet<Subject>>;
+
+        let mut reported: BTreeMap<(String, Status), SubjectsByWording> = BTreeMap::new();
         violations.retain_mut(|violation| {
             violation.status = self.status(violation);
             let group = (violation.label(), violation.status.clone());
-            let subjects = reported.entry(group).or_default();
+            let wordings = reported.entry(group).or_default();
+
+            let wording = violation.signature.wording(&violation.message);
+            if wordings.len() == MAX_WORDINGS && !wordings.contains_key(&wording) {
+                return false;
+            }
+            let subjects = wordings.entry(wording).or_default();
             subjects.len() < MAX_SUBJECTS && subjects.insert(violation.subject())
         });
         violations

@@ -2,12 +2,14 @@
 
 use std::collections::BTreeMap;
 
-use squall_trace::{BuildInfo, TraceHeader};
+use squall_trace::{BuildInfo, Query, TraceHeader};
 
 use crate::diagnostic::Diagnostics;
 use crate::faults::{ScriptedFault, fault_to_json};
+use crate::known_failures::KnownFailure;
 use crate::parse::{InvalidFault, parse_fault, parse_scenario};
 use crate::scenario::Scenario;
+use crate::trigger::Trigger;
 
 /// The complete input of a run. The same plan and the same build always produce the same trace.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -47,6 +49,21 @@ fn messages(diagnostics: &Diagnostics) -> String {
 }
 
 impl Plan {
+    /// Returns every event filter on which the run or its verdict depends: those of its triggers,
+    /// assertions and known failures.
+    pub fn filters(&self) -> impl Iterator<Item = &Query> {
+        let of_faults = self.faults.iter().flat_map(|fault| fault.when.iter().chain(&fault.until));
+        let of_operations = self.scenario.workload.script.iter().flat_map(|step| &step.when);
+        let triggers = of_faults.chain(of_operations).filter_map(|when| match &when.trigger {
+            Trigger::Event(filter) => Some(filter),
+            Trigger::Coverage(_) | Trigger::Call(_) => None,
+        });
+
+        let assertions = self.scenario.assertions.iter().map(|assertion| &assertion.filter);
+        let evidence = self.scenario.known_failures.iter().flat_map(KnownFailure::filters);
+        triggers.chain(assertions).chain(evidence)
+    }
+
     /// Returns the trace header that records this plan.
     #[must_use]
     pub fn to_trace_header(&self, overrides: &[(String, String)], build: BuildInfo) -> TraceHeader {

@@ -9,6 +9,8 @@
 //!
 //! This is the only module that knows that syntax.
 
+mod wording;
+
 use std::fmt;
 use std::ops::Deref;
 use std::str::FromStr;
@@ -16,6 +18,8 @@ use std::str::FromStr;
 use serde::{Deserialize, Serialize};
 
 use crate::check_id::{CheckCategory, CheckId};
+
+pub use wording::Wording;
 
 /// The name of a failure, such as `linearizable/stale-read`. It dereferences to that text.
 ///
@@ -88,6 +92,23 @@ impl Signature {
     #[must_use]
     pub fn is_symptom(&self) -> bool {
         SignaturePattern::from(self.clone()).has_symptom()
+    }
+
+    /// Returns the constant text of a violation's `message`, if different failures can share this
+    /// signature and only differ in that text.
+    ///
+    /// That is so if the message quotes the system under test, or a scenario's assertion that has no
+    /// name. Any other message is Squall's own account of one kind of violation.
+    #[must_use]
+    pub fn wording(&self, message: &str) -> Option<Wording> {
+        let has_location = self.0.contains('#');
+        let is_quotation = match self.check()? {
+            CheckId::Sut => true,
+            CheckId::Liveness => has_location,
+            CheckId::Assertion => !has_location,
+            _ => false,
+        };
+        is_quotation.then(|| Wording::of(message))
     }
 
     /// Returns the kind of violation, such as `halt`.

@@ -33,6 +33,11 @@ pub trait Observer {
     /// Receives bytes that a process has written to its standard output or standard error.
     fn write(&mut self, bytes: &[u8], now: Nanos);
 
+    /// Returns the reason to stop the machine, if its output has exceeded a limit.
+    fn excess_output(&self) -> Option<Exit> {
+        None
+    }
+
     /// Returns whether the latest output must end the machine's turn, so that the owner can react to
     /// it before any thread makes another call.
     fn take_interruption(&mut self) -> bool {

@@ -38,6 +38,8 @@ pub(crate) struct Config {
     pub(crate) faults_until: Nanos,
     /// The events for which the plan's thread stalls wait.
     pub(crate) stall_triggers: Vec<Query>,
+    /// The plan's filters that can select log lines.
+    pub(crate) log_filters: Vec<Query>,
     pub(crate) options: KernelOptions,
     /// The chosen alternative of each setting.
     pub(crate) settings: Vec<String>,
@@ -64,6 +66,11 @@ impl Config {
     /// Returns whether one of the plan's thread stalls waits for an event like this.
     pub(crate) fn triggers_stall(&self, event: &Event) -> bool {
         self.stall_triggers.iter().any(|trigger| trigger.matches(event))
+    }
+
+    /// Returns whether an assertion, a trigger or a known failure may depend on this log event.
+    pub(crate) fn selects_line(&self, event: &Event) -> bool {
+        self.log_filters.iter().any(|filter| filter.may_match_pending(event))
     }
 
     /// Returns a node's tier, or `None` if it is or may become a voter.

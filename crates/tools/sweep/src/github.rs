@@ -46,7 +46,9 @@ fn annotation(
         properties += &format!(",file={},line=1", escape_property(&file));
     }
 
-    let message = [std::slice::from_ref(&problem.message), &problem.lines].concat().join("\n");
+    let message = [std::slice::from_ref(&problem.message), &problem.other_messages, &problem.lines]
+        .concat()
+        .join("\n");
     format!("::error {properties}::{}", escape_data(&message))
 }
 

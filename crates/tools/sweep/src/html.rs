@@ -220,8 +220,11 @@ fn triage(summary: &SweepSummary, group: &FailureGroup) -> String {
     } else if group.status == Status::New && group.sig.is_symptom() {
         html += &note(SYMPTOM_HINT);
     } else if group.status == Status::New {
-        html +=
-            &format!("{}<pre>{}</pre>", note(ENTRY_HINT), escape(&group.entry(summary).join("\n")));
+        html += &format!(
+            "{}<pre>{}</pre>",
+            note(ENTRY_HINT),
+            escape(&group.entries(summary).join("\n"))
+        );
     }
     html
 }

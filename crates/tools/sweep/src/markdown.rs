@@ -39,8 +39,9 @@ pub fn render_markdown(summary: &SweepSummary) -> String {
 
 fn details(problem: &Problem, is_expanded: bool) -> String {
     let open = if is_expanded { " open" } else { "" };
-    let message = crate::format::wrap_text(&problem.message, 0, 0);
-    let content = [&[message][..], &problem.lines, &problem.entry].concat().join("\n");
+    let messages = problem.messages().map(|message| crate::format::wrap_text(message, 0, 0));
+    let content =
+        [&Vec::from_iter(messages)[..], &problem.lines, &problem.entry].concat().join("\n");
 
     // Untrusted text must not be able to close the code block.
     let title = escape(&problem.title);

@@ -3,7 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use squall_trace::text::constant_words;
+use squall_trace::Wording;
 
 use crate::format::format_thousands;
 use crate::summary::{FailureGroup, MessageGroup};
@@ -14,9 +14,9 @@ use crate::summary::{FailureGroup, MessageGroup};
 pub(crate) fn similar_messages<'a>(
     messages: impl IntoIterator<Item = &'a MessageGroup>,
 ) -> Vec<Vec<&'a MessageGroup>> {
-    let mut by_words: BTreeMap<Vec<String>, Vec<&MessageGroup>> = BTreeMap::new();
+    let mut by_words: BTreeMap<Wording, Vec<&MessageGroup>> = BTreeMap::new();
     for group in messages {
-        by_words.entry(constant_words(&group.message)).or_default().push(group);
+        by_words.entry(Wording::of(&group.message)).or_default().push(group);
     }
 
     let mut similar = Vec::from_iter(by_words.into_values());

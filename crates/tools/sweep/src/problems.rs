@@ -13,6 +13,9 @@ use crate::summary::{
 /// The maximum number of characters shown of a failure's message. The HTML report has all of it.
 const MAX_MESSAGE_CHARS: usize = 300;
 
+/// The maximum number of further failures that are shown under one signature.
+const MAX_OTHER_MESSAGES: usize = 7;
+
 /// One reason why a sweep didn't pass.
 #[derive(Default)]
 pub(crate) struct Problem {
@@ -21,6 +24,8 @@ pub(crate) struct Problem {
     /// The scenario that the problem belongs to, if any.
     pub(crate) scenario: String,
     pub(crate) message: String,
+    /// The messages of the different failures that have the same signature, each with a run.
+    pub(crate) other_messages: Vec<String>,
     /// For a signature that several runs have, the number of their different messages.
     pub(crate) message_count: Option<String>,
     /// Lines that must not be wrapped: evidence, followed by the command to run next.
@@ -29,7 +34,7 @@ pub(crate) struct Problem {
     pub(crate) is_failure: bool,
     /// Whether the signature has only occurred after another one, under which it is listed.
     pub(crate) is_nested: bool,
-    /// The lines of an entry that would make the problem a known failure. Empty for other problems.
+    /// The lines of the entries that would make the problem a known failure. Empty for other problems.
     pub(crate) entry: Vec<String>,
 }
 
@@ -38,6 +43,11 @@ impl Problem {
         let title = format!("{kind} in {scenario}");
         let scenario = scenario.to_owned();
         Problem { title, scenario, message: message.to_owned(), ..Problem::default() }
+    }
+
+    /// Returns the message, followed by those of the other failures with the same signature.
+    pub(crate) fn messages(&self) -> impl Iterator<Item = &String> {
+        std::iter::once(&self.message).chain(&self.other_messages)
     }
 
     /// Drops all of a signature's details except its message and its first command.
@@ -131,14 +141,30 @@ fn failure(summary: &SweepSummary, group: &FailureGroup) -> Problem {
 
     Problem {
         title: format!("{} in {runs} of {scenarios}{order}", group.label()),
-        entry: group.entry(summary),
+        entry: group.entries(summary),
         scenario: group.earliest.scenario.clone(),
         message: crate::format::truncate(&group.message, MAX_MESSAGE_CHARS),
+        other_messages: other_messages(group),
         message_count: (group.seeds > 1).then(|| count_messages(&[group])),
         lines,
         is_failure: true,
         is_nested: group.after.is_some(),
     }
+}
+
+/// Describes the failures of `group` whose constant text differs from that of its example.
+fn other_messages(group: &FailureGroup) -> Vec<String> {
+    let others = &group.distinct_failures()[1..];
+
+    let mut lines = Vec::new();
+    for (message, run) in others.iter().take(MAX_OTHER_MESSAGES) {
+        let message = crate::format::truncate(message, MAX_MESSAGE_CHARS);
+        lines.push(format!("also, in {run}: {message}"));
+    }
+    if others.len() > MAX_OTHER_MESSAGES {
+        lines.push(format!("and {} more in the report", others.len() - MAX_OTHER_MESSAGES));
+    }
+    lines
 }
 
 /// Describes a setup error with the runs that it has ended, and the commands that show it.

@@ -161,7 +161,9 @@ fn format_problems(summary: &SweepSummary, is_verbose: bool) -> String {
         let margin = if problem.is_nested { "      " } else { "  " };
         let column = margin.len() + 2;
         text += &format!("\n{margin}{}\n", wrap_text(&problem.title, margin.len(), margin.len()));
-        text += &format!("{margin}  {}\n", wrap_text(&problem.message, column, column));
+        for message in problem.messages() {
+            text += &format!("{margin}  {}\n", wrap_text(message, column, column));
+        }
         if let Some(count) = &problem.message_count {
             text += &format!("{margin}  (these runs have {count})\n");
         }

@@ -23,7 +23,7 @@ use crate::text::{advise_longer_deadline, format_explain_command, format_reprodu
 /// The most characters in the suggested name of an entry.
 const MAX_NAME_CHARS: usize = 44;
 
-/// The first violation of one run that has a certain label and status.
+/// The first violation of one run that has a certain label, status and wording.
 struct Occurrence<'a> {
     run: &'a RunRecord,
     violation: &'a ViolationRecord,
@@ -92,7 +92,7 @@ fn group_with_examples(
     placed.into_iter().map(|(_, group)| group).collect()
 }
 
-/// Returns one occurrence for each label and status in a run.
+/// Returns one occurrence for each label, status and wording in a run.
 fn occurrences(run: &RunRecord) -> Vec<Occurrence<'_>> {
     let mut by_time: Vec<&ViolationRecord> = run.new_violations().collect();
     by_time.sort_by_key(|violation| violation.t.unwrap_or(u64::MAX));
@@ -100,7 +100,8 @@ fn occurrences(run: &RunRecord) -> Vec<Occurrence<'_>> {
     let mut seen = BTreeSet::new();
     let mut occurrences = Vec::new();
     for (position, violation) in run.violations.iter().enumerate() {
-        if seen.insert((&violation.status, violation.label())) {
+        let wording = violation.sig.wording(&violation.message);
+        if seen.insert((&violation.status, violation.label(), wording)) {
             let labels = by_time.iter().map(|other| other.label());
             let earlier = labels.take_while(|label| *label != violation.label()).collect();
             occurrences.push(Occurrence { run, violation, position, earlier });
@@ -231,10 +232,30 @@ impl FailureGroup {
         commands
     }
 
-    /// Returns the lines of an entry for the list of known failures that matches only this signature.
-    /// There are none for a symptom.
-    pub(crate) fn entry(&self, summary: &SweepSummary) -> Vec<String> {
-        entry(&self.unused_name(summary), &self.earliest, &self.sig, &self.circumstances)
+    /// Returns an example of each different failure that has this signature: a message, and a run with
+    /// that message. The group's own example comes first.
+    pub(crate) fn distinct_failures(&self) -> Vec<(&str, &RunId)> {
+        let mut seen = BTreeSet::from([self.sig.wording(&self.message)]);
+        let mut failures = vec![(self.message.as_str(), &self.earliest)];
+        for MessageGroup { message, runs } in &self.messages {
+            if seen.insert(self.sig.wording(message)) {
+                failures.extend(runs.first().map(|run| (message.as_str(), run)));
+            }
+        }
+        failures
+    }
+
+    /// Returns the lines of the entries for the list of known failures that match only this group's
+    /// failures. There are none for a symptom.
+    pub(crate) fn entries(&self, summary: &SweepSummary) -> Vec<String> {
+        let name = self.unused_name(summary);
+        let mut lines = Vec::new();
+        for (number, (message, run)) in (1..).zip(self.distinct_failures()) {
+            let name =
+                if number == 1 { name.clone() } else { format!("{name}-{}-{number}", run.seed) };
+            lines.extend(entry(&name, run, &self.sig, &self.circumstances, message));
+        }
+        lines
     }
 
     /// Returns a name that differs from those of the known failures and of the earlier new ones.
@@ -265,7 +286,13 @@ impl RunRecord {
         for Occurrence { violation, position, .. } in occurrences(self) {
             if violation.status == Status::New {
                 let name = format!("{}-{}-{position}", suggested_name(&violation.sig), run.seed);
-                lines.extend(entry(&name, &run, &violation.sig, &violation.circumstances));
+                lines.extend(entry(
+                    &name,
+                    &run,
+                    &violation.sig,
+                    &violation.circumstances,
+                    &violation.message,
+                ));
             }
         }
         lines
@@ -281,6 +308,7 @@ fn entry(
     run: &RunId,
     signature: &Signature,
     circumstances: &[Circumstance],
+    message: &str,
 ) -> Vec<String> {
     if signature.is_symptom() {
         return Vec::new();
@@ -293,6 +321,11 @@ fn entry(
         format!("reason = {}", quote(&reason)),
         format!("signatures = [{}]", quote(signature)),
     ];
+    if let Some(wording) = signature.wording(message) {
+        let filter = wording.to_filter();
+        let filter = if filter.contains('\'') { quote(&filter) } else { format!("'{filter}'") };
+        lines.push(format!("events = [{filter}]"));
+    }
     if let Some(circumstance) = circumstances.first() {
         lines.push(format!("circumstance = {}", quote(circumstance.name())));
     }

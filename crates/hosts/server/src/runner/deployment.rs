@@ -12,7 +12,7 @@ use squall_linux::{Exit, Meter, Program, Spin, StoppedProcess};
 use squall_posix::fs::FileSystem;
 use squall_simulator::operator::Reporter;
 use squall_system::{NodeId, NodeSet, RaftEvent};
-use squall_trace::{AppliedExemption, EventKind};
+use squall_trace::{AppliedExemption, EventKind, Wording};
 
 use self::lifecycle::{Lifecycle, Release};
 use self::membership::Membership;
@@ -42,8 +42,8 @@ pub(crate) struct Deployment {
     pub(super) founding_conf: Cell<Option<RaftEvent>>,
     /// The coverage points that have been reported, each with whether it was reached.
     pub(super) coverage_points: RefCell<BTreeSet<(String, bool)>>,
-    /// The assertions whose failure has been reported.
-    pub(super) failed_assertions: RefCell<BTreeSet<String>>,
+    /// The names and wordings of the assertions whose failure has been reported.
+    pub(super) failed_assertions: RefCell<BTreeSet<(String, Wording)>>,
     /// The exemptions that [`exempt_once`](Self::exempt_once) has reported.
     exemptions: RefCell<Vec<AppliedExemption>>,
     /// The number of bytes of output that have been reported as events.

@@ -67,3 +67,46 @@ fn only_lines_that_the_trial_never_saw_are_unusual() {
     unusual.dedup();
     assert_eq!(unusual, ["fatal: No space left on device (os error 28)"]);
 }
+
+#[test]
+fn different_lines_with_one_forbidden_name_are_different_violations() {
+    let script = "echo page 1 is corrupt; echo page 2 is corrupt; echo the index is corrupt";
+    let outcome = run(&preceded_by(script), 1, "", &[]);
+
+    let messages = Vec::from_iter(outcome.report.verdict.violations().iter().map(|v| &v.message));
+    assert_eq!(messages.len(), 2, "{messages:?}");
+    assert!(messages[0].contains("page 1") && messages[1].contains("the index"), "{messages:?}");
+}
+
+#[test]
+fn exit_with_a_message_in_another_script_is_named_after_it() {
+    let outcome = run(&preceded_by("echo FATAL журнал 7 повреждён; exit 1"), 1, "", &[]);
+    outcome.assert_fails("sut/halt#журнал-повреждён");
+}
+
+/// Returns a server that logs `mebibytes` in long lines when it first starts, and then a mismatch.
+fn talkative(mebibytes: usize) -> Server {
+    let lines = format!("yes $(printf %016383d 0) | head -n {}", mebibytes * 64);
+    preceded_by(&format!(
+        "[ -e said ] || {{ {lines}; echo other; echo mismatch; : > said; sync; }}"
+    ))
+}
+
+#[test]
+fn line_that_a_filter_selects_is_an_event_beyond_the_limit_on_recording() {
+    let outcome = run(&talkative(65), 1, "assert = [{ never = 'k:log mismatch t:>0s' }]", &[]);
+    outcome.assert_fails("assertion/too-many");
+    assert!(!outcome.log.iter().any(|line| line == "other"));
+}
+
+#[test]
+#[ignore = "it processes 256 MiB of output"]
+fn nightly_selected_lines_beyond_their_limit_leave_the_run_without_a_verdict() {
+    let outcome = run(&talkative(257), 1, "assert = [{ eventually = 'k:log 000' }]", &[]);
+    assert!(outcome.signature().contains("exceed the limit of 256 MiB"), "{}", outcome.signature());
+}
+
+#[test]
+fn server_that_floods_its_log_is_stopped() {
+    run(&preceded_by("exec yes ''"), 1, "", &[]).assert_fails("sut/hung#endless-loop");
+}

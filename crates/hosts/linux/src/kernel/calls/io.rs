@@ -365,6 +365,9 @@ impl Kernel {
                 let now = self.now();
                 self.scheduler.record_copy(source.len());
                 self.observer.borrow_mut().write(&source.all()?, now);
+                if let Some(exit) = self.observer.borrow().excess_output() {
+                    return Err(exit.into());
+                }
                 if self.observer.borrow_mut().take_interruption() {
                     self.scheduler.end_turn(now);
                 }

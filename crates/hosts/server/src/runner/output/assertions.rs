@@ -8,8 +8,9 @@ use std::collections::BTreeSet;
 use serde::Deserialize;
 use squall_system::NodeId;
 use squall_system::diagnostics::format_truncated;
-use squall_trace::{AppliedExemption, EventKind, Exemption};
+use squall_trace::{AppliedExemption, EventKind, Exemption, Wording};
 
+use super::log_lines::non_ascii_words;
 use crate::runner::deployment::Deployment;
 
 /// The number of different results that a run records.
@@ -76,15 +77,15 @@ pub(crate) fn report(deployment: &Deployment, node: NodeId, line: &[u8], reports
             });
         }
     } else if is_notable {
-        let text = if details.is_null() { message } else { format!("{message} {details}") };
-        report_failure(deployment, node, &name, &text);
+        let text = if details.is_null() { &message } else { &format!("{message} {details}") };
+        report_failure(deployment, node, &message, text);
     }
 }
 
-/// Reports that the assertion `name` has failed on `node`, unless it has failed before.
-pub(crate) fn report_failure(deployment: &Deployment, node: NodeId, name: &str, text: &str) {
-    let name = name_of(name);
-    if is_first(&deployment.failed_assertions, name.clone()) {
+/// Reports that the assertion with this `title` has failed on `node`, unless it has failed before.
+pub(crate) fn report_failure(deployment: &Deployment, node: NodeId, title: &str, text: &str) {
+    let name = name_of(title);
+    if is_first(&deployment.failed_assertions, (name.clone(), Wording::of(title))) {
         let message = format_truncated(text, MAX_DETAILS_BYTES).into();
         deployment.report(EventKind::AssertionFailed { node, name: name.into(), message });
     }
@@ -102,5 +103,8 @@ fn name_of(message: &str) -> String {
     let words = message.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
     let mut name = words.collect::<Vec<_>>().join("-").to_ascii_lowercase();
     name.truncate(MAX_NAME_BYTES);
-    if name.is_empty() { "unnamed".to_owned() } else { name }
+    if !name.is_empty() {
+        return name;
+    }
+    non_ascii_words(message).unwrap_or_else(|| "unnamed".to_owned())
 }

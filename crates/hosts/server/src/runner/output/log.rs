@@ -1,7 +1,7 @@
 //! The standard output and standard error of a machine's processes.
 
 use std::cell::RefCell;
-use std::collections::{BTreeSet, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::net::SocketAddrV4;
 use std::rc::Rc;
 
@@ -11,11 +11,12 @@ use squall_linux::{Exit, Observer, PathUse, ReportDevice, StallPlace, Stream};
 use squall_simulator::exit::MAX_SHUTDOWN_TIME;
 use squall_system::diagnostics::format_truncated;
 use squall_system::{DiskError, Nanos, NodeId, NodeStatus, Role};
-use squall_trace::{Event, EventKind};
+use squall_trace::{Event, EventKind, Wording};
 
 use super::assertions;
 use super::event_stream::EventStream;
 use super::exit::{LastWords, is_abort};
+use super::flood::FloodMeter;
 use super::log_lines::{
     CPP_BANNER, EXPLANATION_WINDOW, Level, MAX_EXPLANATION_BYTES, guess_fatal_line,
     has_fatal_level, is_failure, is_panic, matches_any, may_be_reason, signature, test_signature,
@@ -39,6 +40,9 @@ const MAX_TEXT_BYTES: usize = 16 << 10;
 /// The length at which a line about an assertion is discarded.
 const MAX_ASSERTION_BYTES: usize = 16 << 20;
 
+/// The number of different lines that one process can report under the same forbidden name.
+const MAX_FORBIDDEN_WORDINGS: usize = 64;
+
 /// The limits on the lines that are kept to explain an exit.
 const MAX_RECENT_LINES: usize = 4096;
 const MAX_RECENT_BYTES: usize = 64 << 20;
@@ -46,8 +50,12 @@ const MAX_RECENT_BYTES: usize = 64 << 20;
 /// The number of the host's paths beyond which a trace only lists those that were read.
 const MAX_USED_PATHS: usize = 20_000;
 
-/// The amount of output from one run that becomes events, which may be kept in memory.
+/// The amount of output from one run that becomes events, which may be kept in memory. Beyond it, a
+/// line only does so if one of the plan's filters selects it, because the verdict may depend on it.
 const MAX_REPORTED_BYTES: usize = 64 << 20;
+
+/// The amount of output, including such lines, at which the run ends without a verdict.
+const MAX_SELECTED_BYTES: usize = 256 << 20;
 
 /// The approximate size of an event without its text.
 const EVENT_BYTES: usize = 128;
@@ -72,8 +80,8 @@ pub(crate) struct Log {
     line_checksum: Option<u32>,
     /// The latest time at which the server is known not to have been shutting down.
     working_at: Nanos,
-    /// The names of the forbidden lines that have been reported.
-    forbidden: BTreeSet<String>,
+    /// The wordings that have been reported for each name of a forbidden line.
+    forbidden: BTreeMap<String, BTreeSet<Wording>>,
     pub(crate) status: NodeStatus,
     /// Whether the server has ever logged that it is the leader.
     pub(crate) has_led: bool,
@@ -83,6 +91,7 @@ pub(crate) struct Log {
     has_stall_trigger: bool,
     pub(crate) thread_panics: ThreadPanics,
     repeats: Repeats,
+    flood: FloodMeter,
     /// The description of a retry loop that must stop the server.
     pub(crate) retry_loop: Option<String>,
     /// The output since the server was asked for its stacks, which is not part of the run.
@@ -107,13 +116,14 @@ impl Log {
             recent_bytes: 0,
             line_checksum: None,
             working_at: 0,
-            forbidden: BTreeSet::new(),
+            forbidden: BTreeMap::new(),
             status: NodeStatus::default(),
             has_led: false,
             has_disk_error: false,
             has_stall_trigger: false,
             thread_panics: ThreadPanics::default(),
             repeats: Repeats::default(),
+            flood: FloodMeter::default(),
             retry_loop: None,
             stack_dump: None,
         }))
@@ -136,13 +146,13 @@ impl Log {
             .show(|activity| activity.record_line(self.node, self.program.as_deref(), &line));
 
         let is_unusual = self.program.is_none() && self.count_if_unusual(&line, now);
-        let before = self.deployment.logged_bytes.get();
-        if before < MAX_REPORTED_BYTES {
-            self.report_line(&self.program.clone().unwrap_or_default(), &line, is_unusual);
-            self.deployment.logged_bytes.set(before + EVENT_BYTES + line.len());
-            if self.deployment.logged_bytes.get() >= MAX_REPORTED_BYTES {
-                self.note("the programs have logged too much, so their further output is omitted");
-            }
+        let had_room = self.has_room();
+        self.report_line(&self.program.clone().unwrap_or_default(), &line, is_unusual, had_room);
+        if had_room && !self.has_room() {
+            self.note(
+                "the programs have logged too much, so their further output is omitted, unless one \
+                 of the scenario's filters selects it",
+            );
         }
 
         if self.program.is_none()
@@ -194,7 +204,13 @@ impl Log {
         true
     }
 
-    fn report_line(&mut self, program: &str, line: &str, unusual: bool) {
+    /// Returns whether every line still becomes an event.
+    fn has_room(&self) -> bool {
+        self.deployment.logged_bytes.get() < MAX_REPORTED_BYTES
+    }
+
+    /// Reports the pieces of a line as events, if there is room or a filter selects them.
+    fn report_line(&mut self, program: &str, line: &str, unusual: bool, has_room: bool) {
         let mut rest = line;
         while !rest.is_empty() {
             let end = (0..=MAX_TEXT_BYTES.min(rest.len())).rfind(|at| rest.is_char_boundary(*at));
@@ -202,7 +218,12 @@ impl Log {
             (text, rest) = rest.split_at(end.expect("a character has at most four bytes"));
 
             let program = program.to_owned().into();
-            self.report(EventKind::Log { node: self.node, program, text: text.into(), unusual });
+            let kind = EventKind::Log { node: self.node, program, text: text.into(), unusual };
+            let event = Event { seq: 0, at: 0, cause: Event::NO_CAUSE, kind };
+            if has_room || self.deployment.config.selects_line(&event) {
+                self.deployment.logged_bytes.update(|bytes| bytes + EVENT_BYTES + text.len());
+                self.report(event.kind);
+            }
         }
     }
 
@@ -243,8 +264,13 @@ impl Log {
         }
 
         for (name, forbidden) in &patterns.forbidden {
-            if matches_any(forbidden, line) && self.forbidden.insert(name.clone()) {
-                let text = format_truncated(line, MAX_EXPLANATION_BYTES);
+            if !matches_any(forbidden, line) {
+                continue;
+            }
+
+            let text = format_truncated(line, MAX_EXPLANATION_BYTES);
+            let wordings = self.forbidden.entry(name.clone()).or_default();
+            if wordings.len() < MAX_FORBIDDEN_WORDINGS && wordings.insert(Wording::of(&text)) {
                 deployment.reporter.report_forbidden_line(self.node, name.clone(), text);
             }
         }
@@ -436,6 +462,8 @@ impl Observer for Log {
             return dump.extend(bytes.iter().take(MAX_REPORTED_BYTES - dump.len()));
         }
 
+        self.flood.add(bytes, now);
+
         // A thread may die while another is in the middle of a line.
         if bytes.starts_with(EXCEPTION_BANNER.as_bytes()) {
             self.end_line(now);
@@ -452,6 +480,17 @@ impl Observer for Log {
         }
     }
 
+    fn excess_output(&self) -> Option<Exit> {
+        if self.deployment.logged_bytes.get() > MAX_SELECTED_BYTES {
+            return Some(Exit::Unsupported(format!(
+                "the log lines that the scenario's filters select exceed the limit of {} MiB; \
+                 narrow the filters, or lower the server's log level",
+                MAX_SELECTED_BYTES >> 20
+            )));
+        }
+        self.flood.problem().map(Exit::Endless)
+    }
+
     fn take_interruption(&mut self) -> bool {
         std::mem::take(&mut self.has_stall_trigger)
     }
@@ -465,7 +504,7 @@ impl Observer for Log {
 
     /// Adds a remark of Squall's own to the log.
     fn note(&mut self, remark: &str) {
-        self.report_line(NOTE_PROGRAM, remark, false);
+        self.report_line(NOTE_PROGRAM, remark, false, true);
     }
 
     fn disk_failed(&mut self) {

@@ -337,7 +337,19 @@ pub(crate) fn signature(lines: &[&str], position: usize) -> String {
     {
         return format!("{summary}-in-{}", words_of(function));
     }
+    if summary.is_empty() {
+        return non_ascii_words(message_of(line)).unwrap_or_default();
+    }
     summary
+}
+
+/// Summarizes a message that has no words in ASCII, such as one in Russian or Chinese.
+pub(crate) fn non_ascii_words(message: &str) -> Option<String> {
+    const MAX_CHARS: usize = 40;
+
+    let words = message.split(|c: char| !c.is_alphabetic()).filter(|word| !word.is_ascii());
+    let words = Vec::from_iter(words.filter(|word| *word != "µs")).join("-").to_lowercase();
+    (!words.is_empty()).then(|| words.chars().take(MAX_CHARS).collect())
 }
 
 /// Summarizes the reason why a test program, such as a `workload`, has failed without a panic. `lines`
