@@ -39,6 +39,7 @@ mod supervisor;
 mod sweep;
 mod sweep_resume;
 mod test_dir;
+mod text_files;
 mod third_party;
 mod trust;
 mod verdicts;

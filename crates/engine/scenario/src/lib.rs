@@ -55,6 +55,7 @@ pub mod scenario;
 pub mod schema;
 mod stretch;
 mod syntax;
+pub mod text_file;
 mod tier;
 mod trigger;
 pub mod workload;

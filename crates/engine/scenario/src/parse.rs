@@ -19,6 +19,7 @@ mod overrides;
 pub(crate) mod sections;
 pub(crate) mod settings;
 
+use std::borrow::Cow;
 use std::ops::Range;
 
 use serde_json::{Value, json};
@@ -35,6 +36,7 @@ pub use crate::syntax::quantity;
 use crate::syntax::reader::Reader;
 use crate::syntax::settings::write_option;
 use crate::syntax::source::{Node, Origin};
+use crate::text_file::{self, TextError};
 use crate::workload::op_document;
 
 /// The maximum size of a scenario file, in bytes.
@@ -50,22 +52,15 @@ pub fn parse_scenario_bytes(
     bytes: &[u8],
     overrides: &[(String, String)],
 ) -> Result<Scenario, Diagnostics> {
-    parse_scenario(file_name, decode_text(file_name, bytes)?, overrides)
+    parse_scenario(file_name, &decode_text(file_name, bytes)?, overrides)
 }
 
 /// Checks the size and encoding of a file and returns its text.
-pub(crate) fn decode_text<'a>(file_name: &str, bytes: &'a [u8]) -> Result<&'a str, Diagnostics> {
-    if bytes.len() > MAX_SCENARIO_BYTES {
-        return Err(too_large(file_name, bytes.len()));
-    }
-    std::str::from_utf8(bytes).map_err(|error| {
-        let at = error.valid_up_to();
-        let message = format!(
-            "file is not valid UTF-8: byte {at} is 0x{:02x}",
-            bytes.get(at).copied().unwrap_or_default()
-        );
-        single_error(file_name, "", "S001", message, at..at + 1)
-    })
+pub(crate) fn decode_text<'a>(
+    file_name: &str,
+    bytes: &'a [u8],
+) -> Result<Cow<'a, str>, Diagnostics> {
+    text_file::decode(bytes, MAX_SCENARIO_BYTES).map_err(|error| text_diagnostic(file_name, error))
 }
 
 /// Parses a scenario from TOML or JSON text.
@@ -82,6 +77,7 @@ pub fn parse_scenario(
     text: &str,
     overrides: &[(String, String)],
 ) -> Result<Scenario, Diagnostics> {
+    let text = &text_file::normalize(text);
     let mut root = parse_tree(file_name, text)?;
     let mut reader = Reader::new();
     overrides::apply_all(&mut reader, &mut root, overrides);
@@ -153,7 +149,7 @@ pub fn parse_fault(document: &serde_json::Value) -> Result<ScriptedFault, Invali
 /// Parses TOML or JSON text into a tree of values.
 pub(crate) fn parse_tree(file_name: &str, text: &str) -> Result<Node, Diagnostics> {
     if text.len() > MAX_SCENARIO_BYTES {
-        return Err(too_large(file_name, text.len()));
+        return Err(text_diagnostic(file_name, TextError::TooLarge(MAX_SCENARIO_BYTES)));
     }
 
     let origin = Origin { source: 0, shift: 0 };
@@ -190,9 +186,12 @@ fn stem(file_name: &str) -> &str {
     name.rsplit_once('.').map_or(name, |(stem, _)| stem)
 }
 
-fn too_large(file_name: &str, bytes: usize) -> Diagnostics {
-    let message = format!("file is too large: {bytes} bytes (the limit is {MAX_SCENARIO_BYTES})");
-    single_error(file_name, "", "S002", message, 0..0)
+fn text_diagnostic(file_name: &str, error: TextError) -> Diagnostics {
+    let code = match error {
+        TextError::NotUtf8 { .. } => "S001",
+        TextError::TooLarge(_) => "S002",
+    };
+    single_error(file_name, "", code, error.to_string(), 0..0)
 }
 
 impl Scenario {
@@ -261,7 +260,7 @@ impl KnownFailure {
     /// Returns diagnostics for invalid TOML, or else for every invalid key, pattern and filter, and
     /// for every repeated name.
     pub fn parse_list(file_name: &str, bytes: &[u8]) -> Result<Vec<KnownFailure>, Diagnostics> {
-        let text = decode_text(file_name, bytes)?;
+        let text = &decode_text(file_name, bytes)?;
         let root = parse_tree(file_name, text)?;
 
         let mut reader = Reader::new();

@@ -255,7 +255,7 @@ fn definitions() -> Value {
 
     let values = properties! {
         /// A duration, such as "100ns", "5us", "10ms", "1.5s" or "2m".
-        "duration": matching("^[0-9]+(\\.[0-9]+)? ?(ns|us|µs|ms|s|m|h)$"),
+        "duration": matching("^([0-9]+(\\.[0-9]+)? ?(ns|us|µs|ms|s|m|h) ?)+$"),
         /// A duration, or a range [min, max] of durations.
         "durations": one_or_range(reference("duration")),
         /// A probability: 0.02, "2%" or "20000ppm".

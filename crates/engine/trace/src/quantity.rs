@@ -15,15 +15,31 @@ const UNITS: [(&str, Nanos); 7] = [
     ("ns", 1),
 ];
 
-/// Parses a duration such as `7ns`, `3us`, `20ms`, `1.5s`, `2m` or `1h` into nanoseconds.
+/// Parses a duration such as `7ns`, `3us`, `20ms`, `1.5s`, `2m` or `1h30m` into nanoseconds.
 ///
 /// Returns `None` if the text is malformed, is not a whole number of nanoseconds, or overflows.
 #[must_use]
 pub fn parse_duration(text: &str) -> Option<Nanos> {
-    let split = text.find(|c: char| !c.is_ascii_digit() && c != '.')?;
-    let (digits, unit) = text.split_at(split);
-    let (_, nanos) = UNITS.iter().find(|(name, _)| *name == unit.trim_start())?;
-    scale_decimal(digits, u128::from(*nanos))
+    let is_numeric = |c: char| c.is_ascii_digit() || c == '.';
+
+    // Add up the parts, whose units must decrease.
+    let mut total: Nanos = 0;
+    let mut previous_unit = Nanos::MAX;
+    let mut rest = text;
+    loop {
+        let (digits, after) = rest.split_at(rest.find(|c| !is_numeric(c))?);
+        let (unit, after) = after.split_at(after.find(is_numeric).unwrap_or(after.len()));
+        let unit = if after.is_empty() { unit.trim_start() } else { unit.trim() };
+        let &(_, nanos) =
+            UNITS.iter().find(|(name, nanos)| *name == unit && *nanos < previous_unit)?;
+        total = total.checked_add(scale_decimal(digits, u128::from(nanos))?)?;
+
+        if after.is_empty() {
+            return Some(total);
+        }
+        previous_unit = nanos;
+        rest = after;
+    }
 }
 
 /// Multiplies the decimal number in `digits` by `scale`. Returns `None` unless the product is an
@@ -71,7 +87,11 @@ mod tests {
         assert_eq!(parse_duration("2m"), Some(120_000_000_000));
         assert_eq!(parse_duration("0.5h"), Some(1_800_000_000_000));
         assert_eq!(parse_duration("7ns"), Some(7));
-        for bad in ["", "7", "s", ".5s", "-1s", "1.2.3s", "1.5ns", "20000000000s"] {
+        assert_eq!(parse_duration("1h30m"), parse_duration("90m"));
+        assert_eq!(parse_duration("1m 2.5s"), parse_duration("62500ms"));
+        for bad in
+            ["1h30", "1s1m", "1m1m", "", "7", "s", ".5s", "-1s", "1.2.3s", "1.5ns", "20000000000s"]
+        {
             assert_eq!(parse_duration(bad), None, "{bad}");
         }
     }

@@ -27,6 +27,8 @@ pub(crate) const USUAL_VALUE_BYTES: u32 = 16;
 /// The length of the largest value that a built-in scenario writes. It is just below a common limit.
 const LARGE_VALUE_BYTES: u32 = 1_000_000;
 
+const MAX_DESCRIPTION_BYTES: usize = 1 << 20;
+
 /// Returns the JSON Schema of a server description.
 #[must_use]
 pub fn description_schema() -> serde_json::Value {
@@ -211,7 +213,9 @@ impl Description {
     /// Reads a description, and finds the programs that it names.
     pub(crate) fn load(path: &Path) -> Result<Self, Error> {
         let unreadable = |error| Error::Read { path: path.to_owned(), error };
-        let text = std::fs::read_to_string(path).map_err(unreadable)?;
+        let file = std::fs::File::open(path).map_err(unreadable)?;
+        let text =
+            squall_scenario::text_file::read(file, MAX_DESCRIPTION_BYTES).map_err(unreadable)?;
         let directory = path.canonicalize().map_err(unreadable)?.with_file_name("");
         reader::read(path, directory.components().collect(), text)
     }

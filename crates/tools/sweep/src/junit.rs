@@ -26,7 +26,10 @@ pub fn render_junit(summary: &SweepSummary, checks: &[&str]) -> String {
         report.add_test_suite(scenario_suite(summary, scenario, checks));
     }
     report.add_test_suite(sweep_suite(summary));
-    report.to_string().expect("serializing to a string cannot fail")
+
+    // XML has no way to write these two characters. The library only removes control characters.
+    let xml = report.to_string().expect("serializing to a string cannot fail");
+    xml.replace('\u{fffe}', r"\u{fffe}").replace('\u{ffff}', r"\u{ffff}")
 }
 
 /// Builds the suite for one scenario: its checks, recovery bound, required coverage points and
@@ -275,6 +278,8 @@ fn failure_description(
 ) -> String {
     let runs = format_count(group.scenarios[&scenario.name], "run", "runs");
     let mut lines = vec![format!("{} in {runs}", group.label()), group.message.clone()];
+    let others = group.distinct_failures().into_iter().skip(1);
+    lines.extend(others.map(|(message, run)| format!("also, in {run}: {message}")));
     lines.extend(group.after.iter().map(|head| format!("only after {head}")));
     lines.extend(group.explanation.iter().cloned());
     lines.extend(group.commands(&summary.program));

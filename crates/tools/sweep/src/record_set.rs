@@ -9,10 +9,13 @@
 
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
-use std::io::{self, BufRead};
+use std::io::{self, BufRead, Read};
 
 use crate::manifest::SweepManifest;
 use crate::record::{ChunkRecord, RecordAssembler, RecordLine};
+
+/// The length at which a line is split, so that a job's log without newlines can't exhaust the memory.
+const MAX_LINE_BYTES: u64 = 64 << 20;
 
 /// The chunk records collected for a manifest, along with any conflicting or invalid ones.
 #[derive(Debug)]
@@ -75,9 +78,9 @@ impl<'a> RecordSet<'a> {
         let mut assembler = RecordAssembler::default();
         let mut has_footer = false;
         let mut bytes = Vec::new();
-        while input.read_until(b'\n', &mut bytes)? > 0 {
+        while input.by_ref().take(MAX_LINE_BYTES).read_until(b'\n', &mut bytes)? > 0 {
             let line = String::from_utf8_lossy(&bytes);
-            match assembler.push_line(line.trim_end_matches('\n')) {
+            match assembler.push_line(line.trim_matches(['\u{feff}', '\r', '\n'])) {
                 RecordLine::Complete(record) if line.ends_with('\n') => {
                     has_footer = true;
                     self.accept(origin, *record);

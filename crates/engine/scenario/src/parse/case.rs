@@ -25,7 +25,7 @@ pub fn is_case_file(file_name: &str, bytes: &[u8]) -> bool {
 
     let head = String::from_utf8_lossy(&bytes[..bytes.len().min(4096)]);
     head.lines().any(|line| {
-        let line = line.trim_start().trim_start_matches(['{', '"', ' ']);
+        let line = line.trim_start().trim_start_matches(['\u{feff}', '{', '"', ' ']);
         line.strip_prefix("squall-case").is_some_and(|rest| rest.starts_with(['"', ' ', '=']))
     })
 }
@@ -40,7 +40,7 @@ pub fn parse_case_bytes(
     bytes: &[u8],
     overrides: &[(String, String)],
 ) -> Result<Case, Diagnostics> {
-    parse_case(file_name, decode_text(file_name, bytes)?, overrides)
+    parse_case(file_name, &decode_text(file_name, bytes)?, overrides)
 }
 
 /// Parses a case from TOML or JSON text.

@@ -85,7 +85,7 @@ pub fn check_settings(
     contract: &Contract,
     is_option_elsewhere: &dyn Fn(&str) -> bool,
 ) -> Result<(), Diagnostics> {
-    let text = decode_text(file_name, bytes)?;
+    let text = &decode_text(file_name, bytes)?;
     let mut root = parse_tree(file_name, text)?;
     // The parser has already reported flags that cannot be applied.
     overrides::apply_all(&mut Reader::new(), &mut root, overrides);

@@ -406,7 +406,7 @@ fn oversized_and_non_utf8_files_are_rejected() {
     let rendered =
         |bytes: &[u8]| parse_scenario_bytes("bad.toml", bytes, &[]).unwrap_err().render(false);
     let large = rendered(&vec![b'#'; MAX_SCENARIO_BYTES + 1]);
-    assert!(large.contains("error[S002]: file is too large: 1048577 bytes"), "{large}");
+    assert!(large.contains("error[S002]: file is too large: the limit is 1 MiB"), "{large}");
     let latin = rendered(b"about = \"caf\xe9\"");
     assert!(latin.contains("error[S001]: file is not valid UTF-8: byte 12 is 0xe9"), "{latin}");
     assert!(parse_scenario_bytes("x", &vec![b'\n'; MAX_SCENARIO_BYTES], &[]).is_err());

@@ -69,7 +69,9 @@ fn exceeds_memory_limit(path: &Path) -> CommandError {
 
 fn read_at_most(target: &str, bytes_max: u64) -> Result<(PathBuf, Vec<u8>), CommandError> {
     let mut bytes = Vec::new();
-    let path = if target == "-" { PathBuf::from("-") } else { saved_runs::resolve(target)? };
+    // The file is only read once, so it may be a pipe, as in `check <(gunzip -c history.edn.gz)`.
+    let is_direct = target == "-" || Path::new(target).metadata().is_ok_and(|file| !file.is_dir());
+    let path = if is_direct { PathBuf::from(target) } else { saved_runs::resolve(target)? };
     let unreadable =
         |error| CommandError::bad_input(format!("cannot read {}: {error}", path.display()));
 

@@ -40,13 +40,18 @@ pub fn parse(text: &str) -> Result<Seed, String> {
         let hash = head()?;
         return Ok(Seed { value: from_hash(&hash)?, origin: " (git HEAD)" });
     }
-    if let Some(digits) = text.strip_prefix("0x") {
-        return u64::from_str_radix(digits, 16).map(given).map_err(|_| invalid_seed(text));
-    }
-    if text.len() == 40 {
+    if text.len() == 40 && !text.starts_with("0x") {
         return from_hash(text).map(|value| Seed { value, origin: " (git hash)" });
     }
-    text.parse().map(given).map_err(|_| invalid_seed(text))
+    parse_number(text).map(given).ok_or_else(|| invalid_seed(text))
+}
+
+/// Parses a decimal number or a `0x` hex number.
+pub fn parse_number(text: &str) -> Option<u64> {
+    match text.strip_prefix("0x") {
+        Some(digits) => u64::from_str_radix(digits, 16).ok(),
+        None => text.parse().ok(),
+    }
 }
 
 fn invalid_seed(text: &str) -> String {

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Read};
 use std::path::{Path, PathBuf};
 
-use squall::internal::seed::Seed;
+use squall::internal::seed::{Seed, parse_number};
 use squall::internal::{lookup, recording};
 use squall_scenario::Scenario;
 use squall_sweep::{BinaryInfo, ManifestScenario, Seeds, SweepManifest};
@@ -191,7 +191,7 @@ fn seeds(what: &ManifestContentArgs) -> Result<(Seeds, String), CommandError> {
     if text.is_empty() {
         return consecutive_seeds(what.seed, DEFAULT_SEED_COUNT);
     }
-    if let Ok(count) = text.parse() {
+    if let Some(count) = parse_number(text) {
         return consecutive_seeds(what.seed, count);
     }
 
@@ -233,7 +233,7 @@ fn consecutive_seeds(first: Option<Seed>, count: u64) -> Result<(Seeds, String),
 /// Parses the two bounds of `A..B`.
 fn parse_range(text: &str) -> Option<(u64, u64)> {
     let (first, end) = text.split_once("..")?;
-    Some((first.trim().parse().ok()?, end.trim().parse().ok()?))
+    Some((parse_number(first.trim())?, parse_number(end.trim())?))
 }
 
 fn format_seed_count(count: u64) -> String {
@@ -242,8 +242,11 @@ fn format_seed_count(count: u64) -> String {
 
 /// Reads a seed file: one seed per line, with `#` starting a comment.
 fn read_seed_file(path: &Path) -> Result<Vec<u64>, CommandError> {
+    const MAX_SEED_FILE_BYTES: usize = 16 << 20;
+
     let at = path.display();
-    let text = std::fs::read_to_string(path)
+    let text = std::fs::File::open(path)
+        .and_then(|file| squall_scenario::text_file::read(file, MAX_SEED_FILE_BYTES))
         .map_err(|error| CommandError::bad_input(format!("cannot read seed file {at}: {error}")))?;
 
     let mut seeds = Vec::new();
@@ -252,7 +255,7 @@ fn read_seed_file(path: &Path) -> Result<Vec<u64>, CommandError> {
         if line.is_empty() {
             continue;
         }
-        let seed = line.parse().map_err(|_| {
+        let seed = parse_number(line).ok_or_else(|| {
             CommandError::bad_input(format!("{at}:{}: invalid seed `{line}`", number + 1))
         })?;
         seeds.push(seed);
@@ -280,7 +283,9 @@ fn program_hashes(scenario: &Scenario) -> Option<BTreeMap<String, String>> {
         Some((path.display().to_string(), hash))
     };
 
-    let mut words = command.split_whitespace().map(PathBuf::from);
+    // The path of a description is not quoted, so it need not be a valid command line.
+    let words = shlex::split(command).unwrap_or_else(|| vec![command.to_owned()]);
+    let mut words = words.into_iter().map(PathBuf::from);
     let mut files: BTreeMap<String, String> = words.clone().filter_map(hashed).collect();
     if files.is_empty() {
         let name = words.next()?;

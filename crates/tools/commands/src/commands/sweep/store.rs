@@ -11,6 +11,7 @@ use std::io::{self, BufReader, ErrorKind};
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use squall_scenario::text_file;
 use squall_sweep::{ChunkRecord, RecordSet, SweepManifest};
 use squall_trace::TestVerdict;
 
@@ -23,6 +24,9 @@ const DIRECTORY: &str = ".squall/sweeps";
 
 /// The file name of the manifest in a results directory.
 pub(crate) const MANIFEST_FILE: &str = "manifest.json";
+
+/// The size limit of a manifest, which has room for the seeds of the largest seed file.
+const MAX_MANIFEST_BYTES: usize = 128 << 20;
 
 /// The name prefix of temporary files.
 const PARTIAL: &str = ".tmp-";
@@ -54,7 +58,7 @@ impl ResultsDir {
         squall::internal::recording::refuse_links(&directory.join(sweep_traces::DIRECTORY), 0)
             .map_err(CommandError::bad_input)?;
 
-        match open_regular(&path).and_then(io::read_to_string) {
+        match read_manifest_text(&path) {
             Ok(text) if text == manifest.to_json() => {}
             Ok(text) => {
                 let other = SweepManifest::from_json(&text).map_or("(unreadable)".into(), |p| p.id);
@@ -222,9 +226,12 @@ fn chunk_file_paths(directory: &Path) -> Result<BTreeSet<PathBuf>, CommandError>
 /// Reads and validates a manifest file.
 pub(crate) fn read_manifest_file(path: &Path) -> Result<SweepManifest, CommandError> {
     let at = path.display();
-    let text = open_regular(path)
-        .and_then(io::read_to_string)
+    let text = read_manifest_text(path)
         .map_err(|error| CommandError::bad_input(format!("cannot read manifest {at}: {error}")))?;
     SweepManifest::from_json(&text)
         .map_err(|problem| CommandError::bad_input(format!("{at}: {problem}")))
+}
+
+fn read_manifest_text(path: &Path) -> io::Result<String> {
+    text_file::read(open_regular(path)?, MAX_MANIFEST_BYTES)
 }

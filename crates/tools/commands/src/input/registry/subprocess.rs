@@ -30,7 +30,13 @@ impl Systems {
         }
 
         trust::check(&Program::adapter(command)?)?;
-        let described = describe(command, self.hang_limit).map(supervised);
+        let Some(words) = shlex::split(command) else {
+            return Err(CommandError::bad_input(format!(
+                "invalid command `{command}`: a quote is not closed; quote its words as in a shell"
+            )));
+        };
+
+        let described = describe(words, self.hang_limit).map(supervised);
         if let Ok(sut) = &described {
             known.insert(command.to_owned(), sut.clone());
         }
@@ -38,8 +44,8 @@ impl Systems {
     }
 }
 
-fn describe(command: &str, hang_limit: Duration) -> Result<Sut, DescribeError> {
-    let mut words = command.split_whitespace().map(str::to_owned);
+fn describe(words: Vec<String>, hang_limit: Duration) -> Result<Sut, DescribeError> {
+    let mut words = words.into_iter();
     let path = words.next().unwrap_or_default();
     let mut program = SubprocessCommand::new(path, words.collect());
     program.timeout = hang_limit;
