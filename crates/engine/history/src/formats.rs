@@ -166,6 +166,9 @@ impl std::error::Error for HistoryFileError {}
 
 /// Detects the format of a history file from its content.
 ///
+/// Any EDN is reported as [`HistoryFormat::JepsenEdn`]. Only [`parse_history`], which reads all of its
+/// events, can tell that it is [`HistoryFormat::PorcupineKv`].
+///
 /// # Errors
 ///
 /// Returns an error if the format isn't supported. For common mistakes, such as a gzip file or a
@@ -195,10 +198,12 @@ pub fn detect_format(bytes: &[u8]) -> Result<HistoryFormat, HistoryFileError> {
     if first.starts_with("{\"squall\":\"trace\"") || starts_with_trace_header(bytes) {
         return Ok(HistoryFormat::Trace);
     }
-    if first.starts_with("{\"") {
+
+    // The keys of JSON are strings, and those of Jepsen's EDN are keywords.
+    let compact: String = head.chars().filter(|c| !c.is_whitespace()).take(3).collect();
+    if compact.starts_with("{\"") {
         return Ok(HistoryFormat::History);
     }
-    let compact: String = head.chars().filter(|c| !c.is_whitespace()).take(3).collect();
     if compact.starts_with("[{\"") || compact == "[]" {
         return Ok(HistoryFormat::PorcupineJson);
     }
@@ -210,10 +215,6 @@ pub fn detect_format(bytes: &[u8]) -> Result<HistoryFormat, HistoryFileError> {
         return Ok(HistoryFormat::JepsenText);
     }
 
-    // Porcupine's key-value files are EDN too, so they must be recognized first.
-    if first.starts_with("{:process") && first.contains(", :key \"") && is_porcupine_kv(bytes) {
-        return Ok(HistoryFormat::PorcupineKv);
-    }
     if first.starts_with([';', '{', '[', '(', '#']) {
         return Ok(HistoryFormat::JepsenEdn);
     }
@@ -230,18 +231,6 @@ fn starts_with_trace_header(bytes: &[u8]) -> bool {
     let mut objects = serde_json::Deserializer::from_slice(bytes).into_iter();
     let first: Option<serde_json::Map<_, _>> = objects.next().and_then(Result::ok);
     first.is_some_and(|fields| fields.get("squall").is_some_and(|kind| kind == "trace"))
-}
-
-/// Returns whether a file of EDN lines with string keys comes from Porcupine's key-value tests, in
-/// which every key is initially `""`. Jepsen uses the same layout, so the test is that every
-/// successful operation is a get, put or append of a string.
-fn is_porcupine_kv(bytes: &[u8]) -> bool {
-    let is_kv = |line: &str| {
-        [":f :get,", ":f :put,", ":f :append,"].iter().any(|f| line.contains(f))
-            && line.contains(":value \"")
-    };
-    let mut lines = bytes.split(|byte| *byte == b'\n').map(String::from_utf8_lossy);
-    lines.all(|line| !line.contains(":type :ok") || is_kv(&line))
 }
 
 /// Parses a history file in any format except [`HistoryFormat::Trace`], which `squall-trace` reads.
@@ -266,7 +255,9 @@ pub fn parse_history(
         }
         HistoryFormat::History => lines::read(text(bytes)?, hints)?,
         HistoryFormat::JepsenEdn => {
-            jepsen::read(&jvm_text(bytes)?, hints, HistoryFormat::JepsenEdn)?
+            let text = jvm_text(bytes)?;
+            let is_kv = hints.format.is_none() && jepsen::is_porcupine_kv(&text);
+            jepsen::read(&text, hints, if is_kv { HistoryFormat::PorcupineKv } else { format })?
         }
         HistoryFormat::JepsenText => jepsen_text::read(&jvm_text(bytes)?, hints)?,
         HistoryFormat::JepsenLog => jepsen_log::read(&jvm_text(bytes)?, hints)?,

@@ -36,11 +36,36 @@ pub(super) fn read(
     hints: &FormatHints,
     format: HistoryFormat,
 ) -> Result<ImportedHistory, HistoryFileError> {
+    let nil_is_absence = declares_nil_as_absence(text) || format == HistoryFormat::PorcupineKv;
+    history(&|visit| edn::for_each_map(text, visit), hints, format, nil_is_absence)
+}
+
+fn declares_nil_as_absence(text: &str) -> bool {
     let lines = text.lines().map(str::trim);
     let mut comments = lines.take_while(|line| line.is_empty() || line.starts_with(';'));
-    let nil_is_absence = comments.any(|line| line.starts_with(NIL_IS_ABSENCE))
-        || format == HistoryFormat::PorcupineKv;
-    history(&|visit| edn::for_each_map(text, visit), hints, format, nil_is_absence)
+    comments.any(|line| line.starts_with(NIL_IS_ABSENCE))
+}
+
+/// Returns whether EDN comes from Porcupine's key-value tests, in which every key is initially `""`.
+///
+/// Jepsen uses the same fields. So the test is that every successful operation is a get, put or
+/// append of a string, with a string as its `:key`.
+pub(super) fn is_porcupine_kv(text: &str) -> bool {
+    let is_text = |value: Option<&Datum<'_>>| matches!(value, Some(Datum::Text(_)));
+
+    let mut has_keys = false;
+    let all_fit = edn::for_each_map(text, &mut |line, event| {
+        let has_key = is_text(event.get("key"));
+        has_keys |= has_key;
+
+        let is_kv = matches!(keyword(event, "f"), Some("get" | "put" | "append"))
+            && is_text(event.get("value"));
+        if has_key && is_kv || keyword(event, "type") != Some("ok") {
+            return Ok(());
+        }
+        Err(HistoryFileError::new(line, "this is not an event of Porcupine's key-value tests"))
+    });
+    all_fit.is_ok() && has_keys && !declares_nil_as_absence(text)
 }
 
 /// Builds a history from the events of `source`.

@@ -31,15 +31,27 @@ fn read_with(
 ) -> Result<ImportedHistory, HistoryFileError> {
     let mut initial: Option<Value> = None;
     let mut state = LineParser::default();
-    for (number, line) in (1..).zip(text.lines()) {
-        if line.trim().is_empty() {
-            continue;
-        }
+
+    // An object usually has a line of its own, but a tool such as `jq` spreads it over several.
+    let mut rest = text;
+    let mut number = 1;
+    let mut is_first = true;
+    let mut consumed = 0;
+    loop {
+        let next = rest[consumed..].trim_start();
+        number += rest[..rest.len() - next.len()].matches('\n').count() as u64;
+        rest = next;
 
         let error_at = |message: String| HistoryFileError::new(number, message);
-        let mut fields: Map<String, Json> = serde_json::from_str(line).map_err(|error| {
-            error_at(format!("column {}: expected a JSON object", error.column()))
+        let mut objects = serde_json::Deserializer::from_str(rest).into_iter();
+        let Some(fields) = objects.next() else { break };
+        let mut fields: Map<String, Json> = fields.map_err(|error| match error.line() {
+            1 => error_at(format!("column {}: expected a JSON object", error.column())),
+            _ => error_at("expected a JSON object".to_owned()),
         })?;
+        consumed = objects.byte_offset();
+        let may_be_header = std::mem::take(&mut is_first);
+
         if let Some(Json::String(kind)) = fields.get("type")
             && !fields.contains_key("k")
         {
@@ -48,7 +60,7 @@ fn read_with(
 
         if fields.contains_key("squall") {
             encoder.encode_field(DatumKind::Value, &mut fields, "initial").map_err(error_at)?;
-            initial = header(JsonFields(&fields), number).map_err(error_at)?;
+            initial = header(JsonFields(&fields), may_be_header).map_err(error_at)?;
             continue;
         }
 
@@ -60,8 +72,8 @@ fn read_with(
     ImportedHistory::from_json(history, HistoryFormat::History, state.timed, hints, encoder)
 }
 
-fn header(fields: JsonFields<'_>, line: u64) -> Result<Option<Value>, String> {
-    if line != 1 || fields.string("squall")? != "history" {
+fn header(fields: JsonFields<'_>, is_first: bool) -> Result<Option<Value>, String> {
+    if !is_first || fields.string("squall")? != "history" {
         return Err(
             "the header must be on the first line and contain `\"squall\":\"history\"`".to_owned()
         );

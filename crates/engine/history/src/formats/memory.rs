@@ -30,8 +30,10 @@ pub fn estimate_memory(bytes: &[u8], format: HistoryFormat) -> u64 {
     let (is_line_based, events_per_operation) = match format {
         HistoryFormat::Trace => return copies,
         HistoryFormat::PorcupineJson => (false, 1),
-        HistoryFormat::JepsenEdn | HistoryFormat::PorcupineKv => (false, 2),
-        HistoryFormat::History | HistoryFormat::JepsenText | HistoryFormat::JepsenLog => (true, 2),
+        HistoryFormat::History | HistoryFormat::JepsenEdn | HistoryFormat::PorcupineKv => {
+            (false, 2)
+        }
+        HistoryFormat::JepsenText | HistoryFormat::JepsenLog => (true, 2),
     };
 
     // The totals so far.

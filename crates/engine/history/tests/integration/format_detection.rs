@@ -216,3 +216,31 @@ fn object_operations_are_checked_against_their_model() {
     assert!(check_edn(&txn("[[:r x 1] [:r y 1]]"), registers).1);
     assert!(!check_edn(&txn("[[:r x 1] [:r y nil]]"), registers).1);
 }
+
+#[test]
+fn spelling_does_not_change_the_format() {
+    let parse = |text: &str| parse_history(text.as_bytes(), &FormatHints::default()).expect(text);
+
+    let edn = "{:process 0, :type :invoke, :f :get, :key \"a\", :value nil}\n\
+               {:process 0, :type :ok, :f :get, :key \"a\", :value \"\"}\n";
+    assert_eq!(parse(edn).format, HistoryFormat::PorcupineKv);
+    for text in [
+        edn.replace(',', ""),
+        edn.replace(", ", "\n  "),
+        edn.replace(":process 0, ", " ").replace('}', " :process 0 }"),
+        format!("; a comment\n[{edn}]"),
+    ] {
+        assert_eq!(parse(&text), parse(edn), "{text}");
+    }
+
+    let json = "{\"squall\":\"history\",\"v\":\"1.0\"}\n\
+                {\"k\":\"op.invoke\",\"op\":\"c1.1\",\"f\":\"put\",\"key\":\"x\",\"in\":\"7\"}\n\
+                {\"k\":\"op.ok\",\"op\":\"c1.1\"}\n";
+    for text in [
+        json.replace('{', "{ ").replace(':', ": "),
+        json.replace('{', "{\r\n  ").replace(',', ",\r\n  "),
+        format!("\n{json}"),
+    ] {
+        assert_eq!(parse(&text), parse(json), "{text}");
+    }
+}
