@@ -97,7 +97,7 @@ fn store_claim(
     if let Some(claim) = never_written(last, seen, initial, all) {
         return Some(claim);
     }
-    if let Some(claim) = repeated(last, seen, initial, all) {
+    if let Some(claim) = repeated(last, seen, part, all) {
         return Some(claim);
     }
 
@@ -147,7 +147,7 @@ fn missed_append(
     };
 
     let earlier = part.operations.iter().rev().filter(|o| o.returned_seq < last.returned_seq);
-    earlier.take(MAX_SUSPECTS).find_map(|stale| {
+    earlier.take(MAX_SUSPECTS).take_while(|_| part.has_time()).find_map(|stale| {
         let old = observed(stale)??;
         let added = bytes.strip_prefix(old)?;
         let append = happened().find(|o| {
@@ -515,7 +515,7 @@ fn first_needed<'a>(
 fn repeated(
     last: &Operation,
     seen: Content<'_>,
-    initial: Content<'_>,
+    part: &Subhistory<'_>,
     all: &[&Operation],
 ) -> Option<ViolationExplanation> {
     let bytes = seen?;
@@ -523,8 +523,9 @@ fn repeated(
     let happened = all.iter().filter(in_time).filter(|o| !failed(o)).copied();
     let requested = appended(happened.clone());
 
-    for value in overused_suffixes(bytes, &requested).into_iter().take(MAX_SUSPECTS) {
-        let times = fewest_uses(bytes, initial, happened.clone(), Some(value))?;
+    let suspects = overused_suffixes(bytes, &requested).into_iter().take(MAX_SUSPECTS);
+    for value in suspects.take_while(|_| part.has_time()) {
+        let times = fewest_uses(bytes, part.initial, happened.clone(), Some(value))?;
         if times > requested[&value.len()][value] {
             let appends_it = |o: &&Operation| matches!(o.op.value_change(), ValueChange::Append(end) if end == value);
             let appends = happened.filter(appends_it).cloned().collect();

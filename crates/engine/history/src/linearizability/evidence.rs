@@ -104,8 +104,7 @@ impl<'a> Selection<'_, 'a> {
         loop {
             self.operations.sort_by_key(|operation| operation.invoked_seq);
             let room = MAX_UNEXPLAINED.saturating_sub(self.operations.len()).min(rest.len());
-            let shown =
-                || Subhistory::whole(self.part.initial, &self.operations, self.part.bytes_max);
+            let shown = || Subhistory::whole(self.part.initial, &self.operations, self.part.effort);
             if room == 0 || shown().has_violation() {
                 return;
             }

@@ -15,13 +15,21 @@ pub(super) struct Interner<'a> {
     /// bits, and a hash tag in the remaining bits that avoids most string comparisons.
     slots: Vec<u32>,
     list: Vec<(u32, Option<&'a [u8]>)>,
+    /// Whether long values are hashed by a [sample](hash_sample) of their bytes.
+    samples_long_values: bool,
 }
 
 impl<'a> Interner<'a> {
     /// Creates an interner that can hold `count` values without growing.
     pub(super) fn with_capacity(count: usize) -> Self {
         let slots = vec![EMPTY; (2 * count).next_power_of_two().max(16)];
-        Interner { slots, list: Vec::with_capacity(count) }
+        Interner { slots, list: Vec::with_capacity(count), samples_long_values: false }
+    }
+
+    /// Creates an interner for many prefixes of the same long values, as appends produce them. Hashing
+    /// all of each prefix would take quadratic time.
+    pub(super) fn for_prefixes() -> Self {
+        Interner { samples_long_values: true, ..Interner::default() }
     }
 
     pub(super) fn len(&self) -> usize {
@@ -65,7 +73,12 @@ impl<'a> Interner<'a> {
     /// the hash.
     #[inline(always)]
     fn lookup(&self, space: u32, value: Option<&[u8]>) -> Result<u32, Free> {
-        let hash = hash(value);
+        let hash = match value {
+            Some(long) if self.samples_long_values && long.len() > SAMPLE_BYTES => {
+                hash_sample(long)
+            }
+            _ => hash(value),
+        };
         let first = self.probe(hash, |entry| entry.1 == value)?;
         if self.list[first as usize].0 == space {
             return Ok(first);
@@ -174,6 +187,24 @@ fn hash(value: Option<&[u8]>) -> Hash {
     Hash { pos, step: hash >> 32 | 1, tag: mix(hash, last[0] << 8 | last[1]).wrapping_mul(FACTOR) }
 }
 
+/// The number of bytes that [`hash_sample`] reads.
+const SAMPLE_BYTES: usize = 512;
+
+/// Hashes a value of more than [`SAMPLE_BYTES`] in constant time, by its length, its two ends and
+/// evenly spaced words between them.
+#[inline(never)]
+fn hash_sample(value: &[u8]) -> Hash {
+    let end_bytes = SAMPLE_BYTES / 4;
+    let front = hash(Some(&value[..end_bytes]));
+    let back = hash(Some(&value[value.len() - end_bytes..]));
+
+    let (words, _) = value.as_chunks::<8>();
+    let stride = words.len() / (SAMPLE_BYTES / 2 / 8);
+    let sample = words.iter().step_by(stride).map(|word| u64::from_le_bytes(*word));
+    let tag = sample.chain([front.tag, back.tag]).fold(value.len() as u64, mix);
+    Hash { pos: tag >> 16, step: tag >> 32 | 1, tag: tag.wrapping_mul(FACTOR) }
+}
+
 /// Packs fewer than eight bytes into a word.
 #[inline]
 fn short_word(bytes: &[u8]) -> u64 {
@@ -187,6 +218,20 @@ fn short_word(bytes: &[u8]) -> u64 {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn long_values_that_only_differ_outside_the_sample_have_their_own_ids() {
+        let values = Vec::from_iter((0..1000).map(|position| {
+            let mut value = vec![b'a'; 1000];
+            value[position] = b'b';
+            value
+        }));
+
+        let mut interner = Interner::for_prefixes();
+        for (number, value) in (0..).zip(&values).chain((0..).zip(&values)) {
+            assert_eq!(interner.add(0, Some(value)), number);
+        }
+    }
 
     #[test]
     fn equal_values_in_one_space_share_an_id() {

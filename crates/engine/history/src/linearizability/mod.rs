@@ -60,11 +60,13 @@ mod solver;
 mod subhistory;
 mod zones;
 
+use std::cell::RefCell;
 use std::collections::BTreeMap;
 
 use crate::{History, Operation};
 use limits::{Progress, Quota, SearchResult};
 use model::KeyModel;
+use subhistory::Effort;
 use zones::KeyDecision;
 
 pub use counterexample::{Counterexample, DetailedVerdict};
@@ -97,8 +99,8 @@ pub fn linearizable(history: &History, search_states_max: u64) -> DetailedVerdic
 ///
 /// During a search, `progress` is called periodically with the number of events processed on the
 /// current key and that key's total. If it returns `false`, the check stops, and the result is
-/// unknown unless a violation has already been found. Minimizing the counterexample has its own
-/// fixed quota and can't be cancelled.
+/// unknown unless a violation has already been found. The counterexample may then be larger
+/// than necessary.
 #[must_use]
 pub fn explain(
     history: &History,
@@ -121,7 +123,12 @@ pub fn explain_each_key(
     limits: SearchLimits,
     progress: &mut dyn FnMut(u64, u64) -> bool,
 ) -> (Vec<Counterexample>, Option<String>) {
-    let (failed_keys, unknown) = check_keys(history, limits, progress);
+    let (failed_keys, mut unknown) = check_keys(history, limits, progress);
+
+    // The search for a counterexample has no measure of its progress.
+    let progress = RefCell::new(progress);
+    let has_time = || progress.borrow_mut()(1, 1);
+    let effort = Effort { bytes_max: limits.quota().bytes, has_time: &has_time };
 
     // Explain an object by its longest partial linearization, and a plain value by a reduced
     // history that still fails.
@@ -131,7 +138,11 @@ pub fn explain_each_key(
         let proof = match longest {
             Some(longest) => counterexample::from_object_order(initial, operations, longest),
             None => {
-                let reduced = shrink::counterexample(initial, operations, limits.quota().bytes);
+                let Some(reduced) = shrink::counterexample(initial, operations, effort) else {
+                    let why = "found a violation, but reached its time limit before locating it";
+                    unknown = Some(undecided_reason(operations, why));
+                    continue;
+                };
                 counterexample::from_subhistory(&reduced, operations)
             }
         };
@@ -162,7 +173,7 @@ pub fn has_violation(operations: &[&Operation], search_states_max: u64) -> bool 
         let decision = objects::decide(None, operations, &mut quota, &mut |_, _| true);
         return decision.result == SearchResult::No;
     }
-    solver::has_violation(None, operations, u64::MAX, quota)
+    solver::decide_prefix(None, operations, u64::MAX, quota, &mut |_, _| true) == SearchResult::No
 }
 
 /// A key whose operations are not linearizable.

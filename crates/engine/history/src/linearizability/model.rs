@@ -183,6 +183,9 @@ impl KeyModel {
 
         // Only the values that an operation observes or expects become states.
         let mut values = Values::default();
+        if operations.iter().any(|o| matches!(o.op.value_change(), ValueChange::Append(_))) {
+            values.states = Interner::for_prefixes();
+        }
         for &(operation, status) in &known {
             let seen = if status == Status::Done { seen_by(operation) } else { None };
             for value in [seen, expected_by(&operation.op)].into_iter().flatten() {

@@ -1,11 +1,13 @@
 //! Finds a linearization for display, as opposed to only proving that one exists.
 
+use std::cell::RefCell;
+
 use squall_system::{Key, Value};
 
 use super::depth_first::DepthFirstSearch;
 use super::limits::{Bounds, Progress, Quota, SearchLimits, SearchResult};
 use super::model::KeyModel;
-use super::subhistory::Subhistory;
+use super::subhistory::{Effort, Subhistory};
 use super::{by_key, objects, shrink};
 use crate::{History, OpId, Operation};
 
@@ -75,15 +77,19 @@ fn register_order(
         return None;
     }
 
-    let mut part = Subhistory::whole(initial, operations, quota.bytes);
+    let progress = RefCell::new(progress);
+    let has_time = || progress.borrow_mut()(0, operations.len() as u64);
+    let effort = Effort { bytes_max: quota.bytes, has_time: &has_time };
+    let mut part = Subhistory::whole(initial, operations, effort);
     if part.has_violation() {
-        shrink::truncate_to_first_failure(&mut part);
+        part = shrink::shortest_failing_prefix(part)?;
         part.horizon = part.horizon.saturating_sub(1);
     }
 
     let model = KeyModel::new(initial, operations, part.horizon);
     let mut search = DepthFirstSearch::new(&model);
-    let result = search.run(Bounds { cost: quota.search_states, bytes: quota.bytes }, progress);
+    let bounds = Bounds { cost: quota.search_states, bytes: quota.bytes };
+    let result = search.run(bounds, progress.into_inner());
     quota.spend(search.cost());
     if result != Some(SearchResult::Yes) {
         return None;

@@ -32,7 +32,8 @@ use squall_system::{Output, ValueChange};
 
 use super::effects::{contains, expected_by, written_value};
 use super::explanation::ViolationExplanation;
-use super::subhistory::{self, Subhistory};
+use super::limits::SearchResult;
+use super::subhistory::{self, Effort, Subhistory};
 use super::{anomaly, zones};
 use crate::{Operation, Outcome};
 
@@ -53,15 +54,16 @@ const SMALL: usize = 4;
 const MAX_DISTINCT_VALUES: usize = 200;
 
 /// Returns a small non-linearizable subhistory of `operations`, which must be non-linearizable and
-/// in invocation order. Each linearizability check during shrinking may use up to `bytes_max` bytes
-/// of memory.
+/// in invocation order.
+///
+/// If the time runs out, the result is larger than necessary. It is `None` if that happens before the
+/// first impossible response is known, because any explanation would then blame the wrong one.
 pub(super) fn counterexample<'a>(
     initial: Option<&'a [u8]>,
     operations: &[&'a Operation],
-    bytes_max: u64,
-) -> Subhistory<'a> {
-    let mut part = Subhistory::whole(initial, operations, bytes_max);
-    truncate_to_first_failure(&mut part);
+    effort: Effort<'a>,
+) -> Option<Subhistory<'a>> {
+    let mut part = shortest_failing_prefix(Subhistory::whole(initial, operations, effort))?;
     let whole = part.clone();
 
     if let Some(guess) = guess(&part) {
@@ -86,7 +88,7 @@ pub(super) fn counterexample<'a>(
         }
     }
 
-    with_witnesses(&part, &anomaly::claim(&part, operations), operations).unwrap_or(part)
+    Some(with_witnesses(&part, &anomaly::claim(&part, operations), operations).unwrap_or(part))
 }
 
 /// Looks for an equivalent counterexample that contains every operation that `claim` cites. Returns
@@ -121,15 +123,15 @@ fn with_witnesses<'a>(
     (is_same && holds_all(&other)).then_some(other)
 }
 
-/// Removes operations by delta debugging, until no single one can be removed or the quota runs
-/// out.
+/// Removes operations by delta debugging, until no single one can be removed or the quota or the time
+/// runs out.
 fn minimize(part: &mut Subhistory<'_>) {
     let mut work_done = 0;
     let mut chunk = part.operations.len().div_ceil(2);
-    while chunk > 0 && work_done < SHRINK_QUOTA {
+    while chunk > 0 && work_done < SHRINK_QUOTA && part.has_time() {
         let mut shrunk = false;
         let mut end = part.operations.len();
-        while end > 0 && work_done < SHRINK_QUOTA {
+        while end > 0 && work_done < SHRINK_QUOTA && part.has_time() {
             let start = end.saturating_sub(chunk);
             work_done += part.operations.len();
             let positions: Vec<usize> = (start..end).collect();
@@ -158,7 +160,7 @@ fn guess<'a>(part: &Subhistory<'a>) -> Option<Subhistory<'a>> {
     let suspects = part.operations.iter().rev().filter(|o| o.id != last.id);
     let suspects_max = SHRINK_QUOTA * 4 / part.operations.len();
 
-    for suspect in suspects.take(suspects_max) {
+    for suspect in suspects.take(suspects_max).take_while(|_| part.has_time()) {
         let seed = vec![*last, *suspect];
         let Some(operations) = with_dependencies(part, seed) else { continue };
         let guess = Subhistory { operations, ..*part };
@@ -195,8 +197,9 @@ fn with_dependencies<'a>(
     }
 }
 
-/// Truncates `part` to its shortest prefix that is provably not linearizable.
-pub(super) fn truncate_to_first_failure(part: &mut Subhistory<'_>) {
+/// Truncates `part` to its shortest prefix that is provably not linearizable. Returns `None` if
+/// that needs a search for which there is no time.
+pub(super) fn shortest_failing_prefix(mut part: Subhistory<'_>) -> Option<Subhistory<'_>> {
     let mut returns: Vec<u64> =
         part.operations.iter().map(|o| o.returned_seq).filter(|&seq| seq != u64::MAX).collect();
     returns.sort_unstable();
@@ -205,12 +208,11 @@ pub(super) fn truncate_to_first_failure(part: &mut Subhistory<'_>) {
     let mut high = returns.len();
     while low < high {
         let middle = usize::midpoint(low, high);
-        let earlier =
-            Subhistory { operations: part.operations.clone(), horizon: returns[middle], ..*part };
-        if earlier.has_violation() {
-            high = middle;
-        } else {
-            low = middle + 1;
+        let earlier = Subhistory { horizon: returns[middle], ..part.clone() };
+        match earlier.decide(earlier.initial, &earlier.operations) {
+            SearchResult::No => high = middle,
+            SearchResult::Cancelled => return None,
+            _ => low = middle + 1,
         }
     }
 
@@ -218,6 +220,7 @@ pub(super) fn truncate_to_first_failure(part: &mut Subhistory<'_>) {
         part.horizon = horizon;
         part.operations.retain(|operation| operation.invoked_seq <= horizon);
     }
+    Some(part)
 }
 
 /// Returns `pos` together with the positions of all operations that directly or indirectly observed
@@ -256,7 +259,8 @@ fn without<'a>(part: &Subhistory<'a>, positions: &[usize]) -> Subhistory<'a> {
         let observations = Observations::of(&operations, part.horizon);
         let before = removed.len();
         removed.retain(|operation| {
-            let stays = observations.may_depend_on(operation);
+            // Keeping an operation is always safe, and the test is slow for a long value.
+            let stays = !part.has_time() || observations.may_depend_on(operation);
             if stays {
                 operations.push(operation);
             }

@@ -121,21 +121,20 @@ pub(super) fn decide_model(
     }
 }
 
-/// Returns whether the operations on one key, cut off at `horizon`, can be proved non-linearizable
-/// within `quota`.
-pub(super) fn has_violation(
+/// Checks the operations on one key, cut off at `horizon`, within `quota`.
+pub(super) fn decide_prefix(
     initial: Option<&[u8]>,
     operations: &[&Operation],
     horizon: u64,
     mut quota: Quota,
-) -> bool {
+    progress: &mut Progress<'_>,
+) -> SearchResult {
     match zones::of_key(initial, operations, horizon) {
-        KeyDecision::Yes => false,
-        KeyDecision::No(..) => true,
+        KeyDecision::Yes => SearchResult::Yes,
+        KeyDecision::No(..) => SearchResult::No,
         KeyDecision::Undecided => {
             let model = KeyModel::new(initial, operations, horizon);
-            decide_model(&model, &mut quota, SearchMethod::All, &mut |_, _| true)
-                == SearchResult::No
+            decide_model(&model, &mut quota, SearchMethod::All, progress)
         }
     }
 }

@@ -21,8 +21,8 @@ use std::collections::BTreeSet;
 
 use squall_system::{Output, Value, ValueChange};
 
-use super::limits::Quota;
-use super::solver::has_violation;
+use super::limits::{Quota, SearchResult};
+use super::solver::decide_prefix;
 use crate::{Operation, Outcome};
 
 /// The maximum number of completed operations in a window (a subhistory that omits the start of the
@@ -36,8 +36,17 @@ const MAX_INITIAL_VALUES: usize = 40;
 /// linearizable, so shrinking keeps the operations that it tried to remove.
 const CHECK_QUOTA: u64 = 4_000_000;
 
+/// The limits on the checks of subhistories.
+#[derive(Clone, Copy)]
+pub(super) struct Effort<'a> {
+    /// The memory limit for one check, in bytes.
+    pub(super) bytes_max: u64,
+    /// Returns whether there is time left. If not, every search is cancelled.
+    pub(super) has_time: &'a dyn Fn() -> bool,
+}
+
 /// A subset of the operations on one key, limited to an interval of the history.
-#[derive(Clone, Debug)]
+#[derive(Clone)]
 pub(super) struct Subhistory<'a> {
     /// The operations, in invocation order.
     pub(super) operations: Vec<&'a Operation>,
@@ -50,8 +59,7 @@ pub(super) struct Subhistory<'a> {
     /// history. If nonzero, the subhistory is a *window*, and the key may hold any value at this
     /// point.
     pub(super) start: u64,
-    /// The memory limit for checking the subhistory, in bytes.
-    pub(super) bytes_max: u64,
+    pub(super) effort: Effort<'a>,
 }
 
 impl<'a> Subhistory<'a> {
@@ -59,15 +67,9 @@ impl<'a> Subhistory<'a> {
     pub(super) fn whole(
         initial: Option<&'a [u8]>,
         operations: &[&'a Operation],
-        bytes_max: u64,
+        effort: Effort<'a>,
     ) -> Self {
-        Subhistory {
-            operations: operations.to_vec(),
-            horizon: u64::MAX,
-            initial,
-            start: 0,
-            bytes_max,
-        }
+        Subhistory { operations: operations.to_vec(), horizon: u64::MAX, initial, start: 0, effort }
     }
 
     /// Returns the last operation that completed successfully within the subhistory.
@@ -86,18 +88,27 @@ impl<'a> Subhistory<'a> {
     /// Returns whether the subhistory is provably not linearizable. If it omits the start of the
     /// history, it must fail for every possible initial value.
     pub(super) fn has_violation(&self) -> bool {
-        let quota = Quota { search_states: CHECK_QUOTA, bytes: self.bytes_max };
         if self.start == 0 {
-            return has_violation(self.initial, &self.operations, self.horizon, quota);
+            return self.decide(self.initial, &self.operations) == SearchResult::No;
         }
 
         let operations = operations(self);
         let Some(initial_values) = initial_values(&operations) else { return false };
         let operations: Vec<&Operation> = operations.iter().collect();
         let fails_from = |initial: &Option<Value>| {
-            has_violation(initial.as_deref(), &operations, self.horizon, quota)
+            self.decide(initial.as_deref(), &operations) == SearchResult::No
         };
         initial_values.iter().all(fails_from)
+    }
+
+    /// Checks `operations` up to the horizon of this subhistory, and within its limits.
+    pub(super) fn decide(&self, initial: Option<&[u8]>, operations: &[&Operation]) -> SearchResult {
+        let quota = Quota { search_states: CHECK_QUOTA, bytes: self.effort.bytes_max };
+        decide_prefix(initial, operations, self.horizon, quota, &mut |_, _| self.has_time())
+    }
+
+    pub(super) fn has_time(&self) -> bool {
+        (self.effort.has_time)()
     }
 }
 

@@ -5,6 +5,7 @@
 mod agreement;
 mod anomalies;
 mod brute_force;
+mod cancellation;
 mod claims;
 mod conformance;
 mod definition;
