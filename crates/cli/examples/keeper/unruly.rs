@@ -34,6 +34,9 @@ impl System for Unruly {
                 std::thread::park();
             },
             "abort" => std::process::abort(),
+            "hoard" => loop {
+                std::hint::black_box(vec![1_u8; 1 << 20].leak());
+            },
             "exit" => std::process::exit(0),
             "overflow" => drop(recurse(0)),
             "print" => print!("a line\nand a half"),

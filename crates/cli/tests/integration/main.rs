@@ -24,6 +24,7 @@ mod init_upgrade;
 mod interrupt;
 #[cfg(unix)]
 mod known_failures;
+mod limits;
 mod outputs;
 mod pages;
 mod replay;

@@ -64,3 +64,22 @@ fn printing_node_is_still_verified() {
     let result = run(&TestDir::empty("supervisor-print"), "print", "run steady --seed 1 -v");
     assert!(result.code == 100 && result.stdout.contains("same hash"), "{result:?}");
 }
+
+#[test]
+#[cfg(target_os = "linux")]
+fn lack_of_memory_is_not_blamed_on_a_node_but_an_abort_under_the_same_limit_is() {
+    let tmp = TestDir::empty("supervisor-memory");
+    for (bug, is_blamed) in [("hoard", false), ("abort", true)] {
+        for line in ["run steady --seed 1", &format!("sweep steady --seeds 1..2 -j1 --out {bug}")] {
+            let mut shell =
+                tmp.shell(&format!("ulimit -d 500000; \"$PROGRAM\" {line} --sut unruly"));
+            shell.env("KEEPER", bug).env("PROGRAM", example("keeper"));
+            let result = CompletedProcess::from_output(shell.output().unwrap());
+
+            let text = format!("{}{}", result.stdout, result.stderr);
+            assert_ne!(result.code, 0, "{result:?}");
+            assert_eq!(text.contains("sut/aborted"), is_blamed, "{result:?}");
+            assert_eq!(text.contains("ulimit"), !is_blamed, "{result:?}");
+        }
+    }
+}

@@ -51,6 +51,9 @@ use crate::workload::WorkloadGenerator;
 /// calls are short.
 const CALL_LENGTHS: [u64; 4] = [1, 2, 4, 16];
 
+/// The most faults that a plan may have. Planning stops at the next one, and the run is then refused.
+pub(crate) const MAX_FAULTS: usize = 100_000;
+
 /// The random stream that decides whether a seed takes only the most demanding settings. The streams
 /// of `[[draw]]` entries count up from 0, and never get this far.
 const HARSHNESS: StreamKey = StreamKey::Swarm(u16::MAX as u64 - 1);
@@ -83,7 +86,7 @@ pub fn build_plan(scenario: &Scenario, seed: u64) -> Plan {
     // Take the scripted faults, and add those of each `[[swarm]]` entry that this seed enables. `knobs`
     // records the choices, so that a report can show them.
     let mut faults: Vec<ScriptedFault> =
-        scenario.faults.iter().flat_map(expand_repetitions).collect();
+        scenario.faults.iter().flat_map(expand_repetitions).take(MAX_FAULTS + 1).collect();
     let mut knobs: Vec<(String, u64)> = sampled.into_iter().map(|message| (message, 1)).collect();
     for (kind, swarm) in scenario.swarm.iter().enumerate() {
         let sampled = sample_swarm(swarm, kind as u64, &rng, &scenario);
@@ -91,7 +94,8 @@ pub fn build_plan(scenario: &Scenario, seed: u64) -> Plan {
         knobs.push((name.clone(), u64::from(sampled.is_some())));
         if let Some((values, occurrences)) = sampled {
             knobs.extend(values.iter().map(|(knob, at)| (format!("{name}.{knob}"), *at)));
-            faults.extend(occurrences.iter().flat_map(expand_repetitions));
+            let room = MAX_FAULTS + 1 - faults.len();
+            faults.extend(occurrences.iter().flat_map(expand_repetitions).take(room));
         }
     }
 
@@ -260,7 +264,8 @@ pub(crate) fn sample_swarm(
             None => 0,
         };
         let duration = stream.uniform_between(swarm.duration.0, swarm.duration.1);
-        if at >= scenario.limits.duration || swarm.limit == Some(faults.len() as u64) {
+        let is_full = swarm.limit == Some(faults.len() as u64) || faults.len() > MAX_FAULTS;
+        if at >= scenario.limits.duration || is_full {
             return Some((values, faults));
         }
 

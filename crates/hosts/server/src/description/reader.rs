@@ -40,6 +40,10 @@ const NODE_PLACEHOLDERS: [Placeholder; 7] = Placeholder::OF_COMMANDS;
 /// The placeholders in the operator's commands and requests.
 const ACTION_PLACEHOLDERS: [Placeholder; 8] = [Id, Index, Ip, Nodes, Cluster, Peers, Here, Seconds];
 
+/// The limits on `files`. The size is their total, after each has included the others.
+const MAX_FILES: usize = 256;
+const MAX_FILES_BYTES: usize = 4 << 20;
+
 /// The limits on the tiers, which leave enough node IDs for the voters.
 const MAX_TIERS: usize = 5;
 const MAX_TIER_NODES: u64 = 9;
@@ -290,12 +294,30 @@ impl Reader {
                 && self.tiers.iter().all(|tier| tier.as_str() != name)
         };
 
+        if let Some(Text(text)) = files.values().nth(MAX_FILES) {
+            let label = format!("the limit is {MAX_FILES}");
+            self.error("S018", text.span(), "there are too many `files`", label);
+            return Vec::new();
+        }
+        let parts = Vec::from_iter(files.iter().filter(|(name, _)| is_free(name)));
+
+        // Files that include each other grow exponentially, so check the size before each step.
+        let mut room = MAX_FILES_BYTES;
         let mut expanded = BTreeMap::new();
         for (name, Text(text)) in files {
             let mut text = text.clone();
-            for (other, Text(part)) in files.iter().filter(|(other, _)| is_free(other)) {
-                *text.get_mut() = text.get_ref().replace(&format!("{{{other}}}"), part.get_ref());
+            for (other, Text(part)) in &parts {
+                let placeholder = format!("{{{other}}}");
+                let uses = text.get_ref().matches(&placeholder).count();
+                let kept = text.get_ref().len() - uses * placeholder.len();
+                if kept + uses * part.get_ref().len() > room {
+                    let label = format!("the limit for all files is {} MiB", MAX_FILES_BYTES >> 20);
+                    self.error("S018", text.span(), "the expanded `files` are too large", label);
+                    return Vec::new();
+                }
+                *text.get_mut() = text.get_ref().replace(&placeholder, part.get_ref());
             }
+            room = room.saturating_sub(text.get_ref().len());
             expanded.insert(name.clone(), Text(text));
         }
         self.named(&expanded, &NODE_PLACEHOLDERS, Extras::Settings)

@@ -106,7 +106,7 @@ pub(crate) fn supervise(
         }
     };
 
-    if death == Death::TimedOut {
+    if matches!(death, Death::TimedOut | Death::OutOfMemory(_)) {
         let label = output::verdict(TestVerdict::Inconclusive, color.on_stderr());
         output::eprint_line(&format!("{label}  {}", death.describe(workers.hang_limit)));
         return Some(TestVerdict::Inconclusive.exit_code());

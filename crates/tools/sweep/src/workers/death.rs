@@ -3,6 +3,8 @@
 //! A node that runs in Squall's own process can take that process down in ways that no panic
 //! handler sees. Its parent then only has the exit status, and every parent interprets it here.
 
+use nix::sys::resource::{Resource, UsageWho, getrlimit, getrusage};
+use nix::sys::signal::Signal;
 use squall_trace::Signature;
 use std::os::unix::process::ExitStatusExt;
 use std::process::ExitStatus;
@@ -32,6 +34,9 @@ pub enum Death {
     TimedOut,
     /// A node aborted the process, overflowed its stack or called `exit`.
     Aborted(ExitStatus),
+    /// The process aborted after it had used much of its memory limit. The nodes share that memory with
+    /// Squall, so this proves nothing about them.
+    OutOfMemory(ExitStatus),
     /// The process was ended from outside, which proves nothing about the run. This includes the OOM
     /// killer, which is indistinguishable from any other SIGKILL.
     Killed(ExitStatus),
@@ -46,6 +51,9 @@ impl Death {
             (Some(TIMED_OUT_EXIT_CODE), _) => Death::TimedOut,
             (Some(code), _) if INTERRUPTED_EXIT_CODES.contains(&code) => Death::Killed(status),
             (_, Some(signal)) if EXTERNAL_SIGNALS.contains(&signal) => Death::Killed(status),
+            (_, Some(signal)) if signal == Signal::SIGABRT as i32 && was_near_memory_limit() => {
+                Death::OutOfMemory(status)
+            }
             _ => Death::Aborted(status),
         }
     }
@@ -56,7 +64,7 @@ impl Death {
         match self {
             Death::Hung => HUNG_EXIT_CODE,
             Death::TimedOut => TIMED_OUT_EXIT_CODE,
-            Death::Aborted(status) | Death::Killed(status) => {
+            Death::Aborted(status) | Death::OutOfMemory(status) | Death::Killed(status) => {
                 status.code().unwrap_or_else(|| 128 + status.signal().unwrap_or_default())
             }
         }
@@ -68,7 +76,7 @@ impl Death {
         match self {
             Death::Hung => Some(Signature::new("sut", "hung")),
             Death::Aborted(_) => Some(Signature::new("sut", "aborted")),
-            Death::TimedOut | Death::Killed(_) => None,
+            Death::TimedOut | Death::OutOfMemory(_) | Death::Killed(_) => None,
         }
     }
 
@@ -88,6 +96,11 @@ impl Death {
                      busy; raise --hang-limit"
                 );
             }
+            Death::OutOfMemory(_) => {
+                return "the process that Squall shares with the nodes ran out of memory; raise its \
+                        limit (`ulimit -v` or `-d`), or shorten the run"
+                    .to_owned();
+            }
             Death::Aborted(status) => (status, "crashed with"),
             Death::Killed(status) => (status, "was killed from outside by"),
         };
@@ -99,6 +112,21 @@ impl Death {
             (None, code) => format!("the process exited with code {code} during the run"),
         }
     }
+}
+
+/// Returns whether a process that has ended came close to the memory limit that it inherited.
+///
+/// A failed allocation aborts the process, just as a node's `abort` does. It can fail long before the
+/// resident memory reaches the limit, because allocators reserve addresses, and a vector that grows
+/// needs three times its size.
+fn was_near_memory_limit() -> bool {
+    const RSS_UNIT_BYTES: u64 = if cfg!(target_os = "macos") { 1 } else { 1024 };
+
+    let Ok(usage) = getrusage(UsageWho::RUSAGE_CHILDREN) else { return false };
+    let peak = usage.max_rss().unsigned_abs() * RSS_UNIT_BYTES;
+    [Resource::RLIMIT_AS, Resource::RLIMIT_DATA]
+        .into_iter()
+        .any(|resource| getrlimit(resource).is_ok_and(|(limit, _)| peak > limit / 4))
 }
 
 fn signal_name(signal: i32) -> String {
