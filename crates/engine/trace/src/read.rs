@@ -30,6 +30,9 @@ use crate::unknown::UnknownLine;
 /// The maximum length of a line in a trace, in bytes.
 pub const MAX_LINE_BYTES: u64 = 16 * 1024 * 1024;
 
+/// The most text that [`TraceReader::read_all`] loads, in bytes. A small file can expand to far more.
+const MAX_LOADED_BYTES: usize = 512 << 20;
+
 const TRUNCATED_HEADER: &str = "the file ends in the middle of the trace header";
 
 /// A line of a trace other than the header.
@@ -131,13 +134,29 @@ impl<R: BufRead> TraceReader<R> {
     ///
     /// # Errors
     ///
-    /// Returns the first error in the remaining lines. Truncation is not an error.
+    /// Returns the first error in the remaining lines, or an error once they exceed 512 MiB. Truncation
+    /// is not an error.
     pub fn read_all(&mut self) -> Result<LoadedTrace, TraceError> {
+        self.read_at_most(MAX_LOADED_BYTES)
+    }
+
+    fn read_at_most(&mut self, max_bytes: usize) -> Result<LoadedTrace, TraceError> {
+        let mut bytes = 0;
         let mut events = Vec::new();
         let mut logs = Vec::new();
         let mut unknown = Vec::new();
         for line in &mut *self {
             let line = line?;
+            bytes += line.text.len();
+            if bytes > max_bytes {
+                let message = format!(
+                    "the trace is too large to load: the limit is {} MiB after decompression; shrink \
+                     the run, or read the trace with `squall inspect FILE FILTER`",
+                    max_bytes >> 20
+                );
+                return Err(error_at(line.number, message));
+            }
+
             events.extend(line.event);
             logs.extend(line.log);
             unknown.extend(line.unknown.map(|line| *line));
@@ -523,6 +542,17 @@ mod tests {
         let text = std::str::from_utf8(bytes).expect("traces are UTF-8");
         assert!(text.contains(from), "{from} is not in the trace");
         text.replacen(from, to, 1).into_bytes()
+    }
+
+    #[test]
+    fn trace_that_is_one_byte_too_large_is_not_loaded() {
+        let bytes = written(&ticks(9));
+        let lines = open_trace(&bytes[..]).unwrap().map(|line| line.unwrap().text.len());
+        let size: usize = lines.sum();
+
+        let load = |max_bytes| open_trace(&bytes[..]).unwrap().read_at_most(max_bytes);
+        assert_eq!(load(size).unwrap().events.len(), 9);
+        assert!(load(size - 1).unwrap_err().message.contains("too large to load"));
     }
 
     #[test]
