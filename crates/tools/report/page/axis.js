@@ -49,6 +49,11 @@ class Axis {
     return Math.max(this.begin + 1, this.run.count ? this.at[this.run.count - 1] : 1);
   }
 
+  /** The width of the narrowest range to which the timeline zooms in. */
+  get narrowest() {
+    return this.isOrder ? 5 : 1000;
+  }
+
   /** Converts a time to a coordinate. */
   ofTime(time) {
     if (this.isOrder) return this.at[Math.max(0, posAtTime(this.run, time))] ?? 0;

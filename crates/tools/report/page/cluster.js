@@ -92,6 +92,11 @@ function renderLogs({ run, cursor, followsViolation }) {
   const rows = states.map(([id, state]) => {
     const row = element('tr');
     row.append(element('th', id, { scope: 'row' }));
+    const end = state.last?.[0];
+    if (end < indexes[0]) {
+      row.append(element('td', `← ends at index ${end}`, { class: 'behind', colspan: indexes.length }));
+      return row;
+    }
     indexes.forEach((index, at) => {
       const term = terms.get(id)[at];
       const isCompacted = !term && index <= state.snapshot;

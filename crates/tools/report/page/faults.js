@@ -95,19 +95,26 @@ function drawDiskFaults(pen, lanes) {
     c.lineTo(x + 6, y + 4);
     c.lineTo(x - 6, y + 4);
     c.fill();
-    const offsets = [[9, 0], [-9, 0]];
-    pen.label(text, x, y, { color: ink.fault, rank: 25, offsets });
+    const isTorn = run.events[pos].torn > 0;
+    const offsets = isTorn ? [[9, 0], [-9, 0], [9, -17]] : [[9, 0], [-9, 0]];
+    pen.label(text, x, y, { color: ink.fault, bold: isTorn, rank: isTorn ? 55 : 25, offsets });
   }
 }
 
+/** Describes the data that a crash has lost or torn. Returns an empty string for any other event. */
+function lossOf(event) {
+  if (event?.k !== 'node.crash') return '';
+  return [event.torn && `${quantity(event.torn, 'write')} torn`, event.lost && `${quantity(event.lost, 'byte')} lost`].filter(Boolean).join(', ');
+}
+
 function diskText(event) {
-  if (event.k === 'node.crash') return `${event.lost} bytes lost`;
+  if (event.k === 'node.crash') return lossOf(event);
   return event.err ? `${event.k.slice(5)} failed: ${event.err}` : event.name ?? event.what;
 }
 
 /** Returns the side of each node in the partition that is active at `pos`. */
 function sidesAt(run, pos) {
-  const isOn = ({ kind, begin, last }) => kind === 'partition' && begin <= pos && pos <= last;
+  const isOn = ({ kind, begin, end }) => kind === 'partition' && begin <= pos && (end < 0 || pos < end);
   const fault = run.faults.findLast(isOn);
   return fault ? sidesOf(run, fault) : new Map();
 }
@@ -116,7 +123,9 @@ function sidesAt(run, pos) {
  * Labels the connected components of a partitioned network with letters. Returns a map from node to
  * letter, which is empty if all nodes are still connected.
  */
-function sidesOf({ about: { nodes }, events }, { begin }) {
+function sidesOf({ about, events }, { begin }) {
+  // The letters follow the order of the fault's groups, as they do in `squall inspect --at`.
+  const nodes = [...new Set([...(events[begin].groups ?? []).flat(), ...about.nodes])];
   const nameOf = (one, other) => [one, other].sort().join('>');
   const cuts = new Set((events[begin].links ?? []).map((link) => nameOf(...link.split('>'))));
   const sides = new Map();

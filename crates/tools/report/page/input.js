@@ -7,6 +7,8 @@ const SHORTCUTS = [
   ['-', 'Zoom out', (page) => page.zoom(1 / 0.6)],
   ['ArrowLeft', 'Pan left', (page) => page.pan(-0.2)],
   ['ArrowRight', 'Pan right', (page) => page.pan(0.2)],
+  ['ArrowUp', 'Scroll the lanes up', (page) => page.stage.scrollBy(0, -SCROLL_STEP)],
+  ['ArrowDown', 'Scroll the lanes down', (page) => page.stage.scrollBy(0, SCROLL_STEP)],
   ['[', 'Previous event on the same node', (page) => page.step(-1, true)],
   [']', 'Next event on the same node', (page) => page.step(1, true)],
   ['{', 'Previous event', (page) => page.step(-1)],
@@ -15,13 +17,16 @@ const SHORTCUTS = [
   ['n', 'Next search result', (page) => page.nextHit(1)],
   ['N', 'Previous search result', (page) => page.nextHit(-1)],
   ['c', 'Show the causes of the selected event', (page) => page.showCauses()],
-  ['o', 'Space events evenly or by time', (page) => page.toggleOrder()],
+  ['o', 'Space events evenly or by time', (page) => page.setSpacing(!page.axis.isOrder)],
   ['g', 'Group nodes by partition side', (page) => page.toggle('grouped')],
   ['m', 'Show or hide heartbeats', (page) => page.toggle('hidesHeartbeats')],
   ['l', 'Show or hide linearization points', (page) => page.run.points.length && page.toggle('showsPoints')],
-  ['t', 'Focus the event table', () => find('#scroll').focus()],
+  ['t', 'Focus the table, where ↑ and ↓ select events', () => find('#scroll').focus()],
   ['?', 'Show this help', () => find('#help').showModal()],
 ];
+
+/** The distance by which an arrow key scrolls the lanes, in pixels. */
+const SCROLL_STEP = 40;
 
 /** The maximum number of entries in the key selector. */
 const KEYS_MAX = 200;
@@ -29,7 +34,7 @@ const KEYS_MAX = 200;
 function bindKeys(page) {
   find('#help tbody').replaceChildren(...SHORTCUTS.map(([key, text]) => {
     const row = element('tr');
-    const name = { ArrowLeft: '←', ArrowRight: '→' }[key] ?? key;
+    const name = { ArrowLeft: '←', ArrowRight: '→', ArrowUp: '↑', ArrowDown: '↓' }[key] ?? key;
     const cell = element('td');
     cell.append(element('kbd', name));
     row.append(cell, element('td', text));
@@ -38,35 +43,36 @@ function bindKeys(page) {
   document.addEventListener('keydown', (event) => {
     if (event.ctrlKey || event.metaKey || event.altKey || find('#help').open) return;
     if (event.target.matches('input')) return;
-    const isRow = find('#scroll').contains(event.target) && { ArrowDown: 1, ArrowUp: -1 }[event.key];
-    if (isRow) page.nextHit(isRow);
+
+    // The table, the key selector and the text panes have their own use for the vertical arrows.
+    const direction = { ArrowDown: 1, ArrowUp: -1 }[event.key];
+    if (direction && event.target.closest('#scroll')) {
+      page.nextRow(direction);
+      event.preventDefault();
+    }
+    if (direction && event.target.closest('#scroll, select, #panel, #choice, #verdict')) return;
+
     const key = event.key === '=' ? '+' : event.key;
     const found = SHORTCUTS.find(([name]) => name === key);
-    if (found) found[2](page);
-    if (found || isRow) event.preventDefault();
+    if (!found) return;
+    found[2](page);
+    event.preventDefault();
   });
 }
 
 function bindSearch(page) {
   const input = find('#query');
-  const search = () => {
-    const hits = find('#hits');
-    hits.className = '';
-    try {
-      const count = page.filter(input.value);
-      hits.textContent = page.query ? `${count.toLocaleString('en')} of ${page.run.count.toLocaleString('en')}` : '';
-    } catch (error) {
-      hits.textContent = error.message;
-      hits.className = 'invalid';
-    }
-  };
-  input.addEventListener('input', search);
+  input.addEventListener('input', () => page.search(input.value));
   input.addEventListener('keydown', (event) => {
-    if (event.key === 'Enter') {
+    if (event.key === 'Enter' && find('#problem').hidden) {
       page.nextHit(1);
       input.blur();
     }
-    if (event.key === 'Escape') input.blur();
+    if (event.key === 'Escape') {
+      // The browser would clear the box without telling the page.
+      event.preventDefault();
+      input.blur();
+    }
   });
 }
 
@@ -76,8 +82,8 @@ function bindKeySelector(page) {
   const select = find('#key');
   find('#keys').hidden = keys.length < 2;
   select.replaceChildren(element('option', 'all', { value: '' }));
-  for (const key of keys.slice(0, KEYS_MAX)) select.append(element('option', truncate(key, 20), { value: key }));
-  select.value = page.key ?? '';
+  const listed = keys.filter((key, at) => at < KEYS_MAX || key === page.key);
+  for (const key of listed) select.append(element('option', truncate(key, 20), { value: key }));
   select.addEventListener('change', () => {
     page.key = select.value || undefined;
     page.redraw();
@@ -88,7 +94,7 @@ function bindButtons(page) {
   const on = (selector, action) => find(selector).addEventListener('click', action);
   on('#to-violation', () => page.toViolation());
   on('#to-fit', () => page.fit());
-  on('#to-order', () => page.toggleOrder());
+  on('#to-order', () => page.setSpacing(!page.axis.isOrder));
   on('#to-points', () => page.toggle('showsPoints'));
   on('#to-help', () => find('#help').showModal());
   for (const button of document.querySelectorAll('[data-view]')) {
@@ -98,31 +104,36 @@ function bindButtons(page) {
 
 /** Dragging pans, shift-dragging zooms to a range, and clicking selects the nearest event. */
 function bindMouse(page) {
-  const { canvas } = page;
+  const { canvas, stage } = page;
   const at = (event) => page.from + (event.offsetX - GUTTER) / page.drawn.pen.scale;
   let drag;
   canvas.addEventListener('pointerdown', (event) => {
-    drag = { x: event.offsetX, from: page.from, to: page.to, scale: page.drawn.pen.scale, at: at(event) };
+    if (event.button !== 0) return;
+    drag = { x: event.clientX, y: event.clientY, from: page.from, to: page.to, scale: page.drawn.pen.scale,
+      at: at(event), scrollTop: stage.scrollTop, hasMoved: false };
     canvas.setPointerCapture(event.pointerId);
   });
   canvas.addEventListener('pointermove', (event) => {
     if (!drag) return showTip(page, event);
-    if (event.shiftKey) return;
-    const moved = (drag.x - event.offsetX) / drag.scale;
-    if (Math.abs(drag.x - event.offsetX) > 3) page.show(drag.from + moved, drag.to + moved);
+    drag.hasMoved ||= Math.hypot(drag.x - event.clientX, drag.y - event.clientY) > 3;
+    if (event.shiftKey || !drag.hasMoved) return;
+    const moved = (drag.x - event.clientX) / drag.scale;
+    page.show(drag.from + moved, drag.to + moved);
+    stage.scrollTop = drag.scrollTop + drag.y - event.clientY;
   });
   canvas.addEventListener('pointerleave', () => (find('#tip').hidden = true));
   canvas.addEventListener('pointerup', (event) => {
-    const moved = Math.abs(drag.x - event.offsetX) > 3;
-    if (moved && event.shiftKey) zoomToRange(page, [drag.at, at(event)].sort((one, other) => one - other));
-    const pos = moved ? -1 : nearest(page, event);
-    if (pos >= 0) page.select(pos);
-    drag = undefined;
+    // The button may have been pressed elsewhere.
+    if (!drag) return;
+    if (!drag.hasMoved) page.select(nearest(page, event));
+    else if (event.shiftKey) zoomToRange(page, [drag.at, at(event)].sort((one, other) => one - other));
   });
+  canvas.addEventListener('lostpointercapture', () => (drag = undefined));
   canvas.addEventListener('wheel', (event) => {
+    // Over the names of the lanes, the wheel scrolls as usual.
+    if (event.offsetX < GUTTER) return;
     if (Math.abs(event.deltaX) > Math.abs(event.deltaY)) page.pan(event.deltaX / 1000);
-    else if (event.ctrlKey || !scrolls()) page.zoom(event.deltaY > 0 ? 1.25 : 0.8, at(event));
-    else return;
+    else page.zoom(event.deltaY > 0 ? 1.25 : 0.8, at(event));
     event.preventDefault();
   }, { passive: false });
 }
@@ -140,18 +151,11 @@ function bindOverview(page) {
 
 /** Zooms to a range and filters the table to the events in it. */
 function zoomToRange(page, [from, to]) {
-  page.show(from, to);
-  const input = find('#query');
   const [begin, end] = [from, to].map((at) => exactTime(Math.round(Math.max(0, page.axis.timeAt(at)))));
-  input.value = `${input.value.replace(/(^|\s)t:\S+/, '')} t:${begin}..${end}`.trim();
-  input.dispatchEvent(new Event('input'));
+  const others = splitQuery(page.query).filter((word) => !word.startsWith('t:'));
+  page.show(from, to);
+  page.search([...others, `t:${begin}..${end}`].join(' '));
 }
-
-/**
- * Returns true if the lanes overflow vertically, in which case the wheel scrolls instead of
- * zooming.
- */
-const scrolls = () => find('#stage').scrollHeight > find('#stage').clientHeight + 4;
 
 /** Returns the position of the event nearest to the pointer on the nearest lane. */
 function nearest(page, { offsetX, offsetY }) {

@@ -1,24 +1,5 @@
 // The entry point: decodes the run, draws it, and restores the view from the URL fragment.
 
-/** Saves the view in the URL fragment, so that it can be shared as a link. */
-function writeHash(page) {
-  const parts = { t: exactTime(page.run.time[page.cursor] ?? 0).slice(0, -1), view: page.view };
-  if (page.selected >= 0) parts.sel = page.run.events[page.selected].seq;
-  if (page.query) parts.q = page.query;
-  history.replaceState(null, '', `#${new URLSearchParams(parts)}`);
-}
-
-function readHash(page) {
-  const parts = new URLSearchParams(location.hash.slice(1));
-  if (parts.has('q')) {
-    find('#query').value = parts.get('q');
-    find('#query').dispatchEvent(new Event('input'));
-  }
-  if (['story', 'core', 'all'].includes(parts.get('view'))) page.setView(parts.get('view'));
-  if (parts.has('sel')) page.select(posOfSeq(page.run, Number(parts.get('sel'))));
-  else if (parts.has('t')) page.moveTo(posAtTime(page.run, Number(parts.get('t')) * 1e9));
-}
-
 /** Exposes `window.squall` for the browser tests and the developer console. */
 function exposeApi(page) {
   window.squall = {
@@ -32,13 +13,26 @@ function exposeApi(page) {
     get hits() {
       return page.hits.length;
     },
+    get isAddressStale() {
+      return page.address.timer !== undefined;
+    },
+    get sides() {
+      return Object.fromEntries(sidesAt(page.run, page.cursor));
+    },
+    /** The nodes and clients whose lanes aren't scrolled out of view. */
+    get lanesInView() {
+      const { drawn: { pen }, stage: { scrollTop, clientHeight } } = page;
+      const isInView = ({ y } = {}) => y > scrollTop + AXIS_HEIGHT && y < scrollTop + clientHeight;
+      const { nodes, clients } = page.run.about;
+      return [...nodes, ...clients].filter((id) => isInView(pen.nodes.get(id) ?? pen.laneOfClient(id)));
+    },
     /** Draws the report, and returns a summary of what was drawn. */
     draw() {
       page.draw();
       const { pen, points, disk } = page.drawn;
       const ticks = page.axis.marks(page.from, page.to, pen.right - pen.left).map(([at, text]) => [pen.x(at), text]);
       const { latency, throughput } = page.overview ?? {};
-      return { labels: pen.placed, ticks, points, disk, latency, throughput, shaded: faultPeriods(page.run), lanes: [...pen.clients.keys()],
+      return { labels: pen.placed, ticks, points, disk, latency, throughput, shaded: faultPeriods(page.run),
         programs: page.run.programs.length };
     },
     xOf: (seq) => page.drawn.pen.xOf(posOfSeq(page.run, seq)),
@@ -66,10 +60,7 @@ async function main() {
   bindKeySelector(page);
   bindMouse(page);
   bindOverview(page);
-  readHash(page);
-  page.draw();
-  page.revealInvolvedNodes();
-  page.table.reveal(page.cursor);
+  page.address.read(location.href);
   exposeApi(page);
   new ResizeObserver(() => page.redraw()).observe(find('#stage'));
   matchMedia('(prefers-color-scheme: dark)').addEventListener('change', () => {

@@ -1,8 +1,7 @@
-// The view state of the report, and the actions that change it. Everything is drawn from this
-// state.
+// The view state of the report, and the actions that change it. Every pane and the address are drawn
+// from this state.
 
-/** The room below the middle of a lane that its labels need, in pixels. */
-const LANE_MARGIN = 28;
+const VIEWS = ['story', 'core', 'all'];
 
 class Page {
   constructor(run) {
@@ -10,27 +9,80 @@ class Page {
     [this.canvas, this.stage] = [find('#lanes'), find('#stage')];
     this.axis = new Axis(run, run.about.history ? Infinity : IDLE_THRESHOLD);
     this.ink = readColors();
-    [this.view, this.query] = [run.hasServers || (run.steps.length && !run.about.history) ? 'story' : 'all', ''];
+    this.table = new Table(this);
+    this.address = new Address(this);
     // The position of the violation, or of the last event if there is none.
     this.moment = run.about.violation ? momentOfViolation(run) : run.count - 1;
+    const reasons = reasonPositions(run);
+    this.causesOfViolation = withCauses(run, [...reasons, ...run.steps.flatMap(({ pos, operation }) => [pos, operation?.end ?? -1])]);
+    this.relatedFaults = faultsOf(run, reasons);
+    if (!this.relatedFaults.size) this.relatedFaults = activeFaults(run);
+    assignTermColors(run);
+
+    this.view = run.hasServers || (run.steps.length && !run.about.history) ? 'story' : 'all';
+    this.query = '';
+    this.key = keyOfViolation(run);
+    this.hidesHeartbeats = true;
+    this.showsPoints = Boolean(run.about.history);
     // If a partition separates the nodes involved in the violation, group the lanes by side.
     const sides = sidesAt(run, this.moment);
     const involved = run.about.nodes.filter((id) => this.isInvolved(id)).map((id) => sides.get(id));
-    [this.hidesHeartbeats, this.grouped, this.showsPoints] = [true, new Set(involved).size > 1, Boolean(run.about.history)];
-    [this.selected, this.cursor] = [-1, run.count - 1];
-    this.shown = new Map();
-    this.key = keyOfViolation(run);
-    const reasons = reasonPositions(run);
-    this.causes = withCauses(run, [...reasons, ...run.steps.flatMap(({ pos, operation }) => [pos, operation?.end ?? -1])]);
-    this.relatedFaults = faultsOf(run, reasons);
-    if (!this.relatedFaults.size) this.relatedFaults = activeFaults(run);
-    this.table = new Table(this);
+    this.grouped = new Set(involved).size > 1;
+    // The position of the selected event. If a log record is selected, it is the event before that.
+    this.selected = -1;
+    this.selectedLog = undefined;
+    this.trace(-1);
+    this.frameOpeningScreen();
+    /** @type {Record<string, string>} */
+    this.opening = this.state();
+  }
+
+  // The state as a whole.
+
+  /** Returns everything that the user can change, in the form that the address has. */
+  state() {
+    const { events, about } = this.run;
+    return {
+      view: this.view,
+      q: this.query,
+      key: this.key ?? '',
+      sel: String(events[this.selected]?.seq ?? ''),
+      log: this.selectedLog ? String(about.logs.indexOf(this.selectedLog)) : '',
+      causes: String(events[this.traced]?.seq ?? ''),
+      even: String(this.axis.isOrder),
+      grouped: String(this.grouped),
+      heartbeats: String(!this.hidesHeartbeats),
+      points: String(this.showsPoints),
+      range: [this.from, this.to].map((at) => Number(at.toFixed(2))).join('_'),
+    };
+  }
+
+  /** Makes every pane show a result of `state`. It may come from a link, so any value may be invalid. */
+  restore(state) {
+    const posOf = (seq) => (seq ? posOfSeq(this.run, Number(seq)) : -1);
+    this.view = VIEWS.includes(state.view) ? state.view : this.opening.view;
+    this.key = state.key || undefined;
+    this.grouped = state.grouped === 'true';
+    this.hidesHeartbeats = state.heartbeats !== 'true';
+    this.showsPoints = state.points === 'true';
+    this.selected = posOf(state.sel);
+    this.selectedLog = this.run.about.logs[Number.parseInt(state.log, 10)];
+    this.trace(posOf(state.causes));
+
+    // The range is in the coordinates of the axis, which depend on the search.
     this.filter('');
-    assignTermColors(run);
-    this.fit();
-    this.moveTo(this.moment);
-    if (run.about.history) this.showAround(0);
-    this.toViolation();
+    this.search(state.q);
+    this.setSpacing(state.even === 'true');
+    const [from, to] = state.range.split('_').map(Number);
+    if (Number.isFinite(from) && Number.isFinite(to)) this.show(from, to);
+    else this.fit();
+
+    this.shown = new Map();
+    this.table.scroll.scrollTop = 0;
+    this.moveTo(this.selected < 0 ? this.openingCursor : this.selected);
+    this.draw();
+    if (this.selected < 0) revealEvidence(this);
+    else revealEvent(this, this.selected);
   }
 
   // Queries used while drawing.
@@ -59,7 +111,10 @@ class Page {
     const { lanes, laneOf, steps } = this.run;
     const involved = new Set(steps.map(({ operation }) => laneOf.get(operation?.client)));
     const showsAll = this.view === 'all' || this.showsPoints || !steps.length;
-    return showsAll ? lanes : lanes.filter((id) => involved.has(id));
+    const cited = lanes.filter((id) => involved.has(id));
+    if (!showsAll) return cited;
+    // Among many lanes, the evidence comes first, so that all of it is in view.
+    return lanes.length > UNSHARED_LANES_MAX ? [...new Set([...cited, ...lanes])] : lanes;
   }
 
   nodeOrder() {
@@ -89,7 +144,7 @@ class Page {
   /** Sets the visible range, in axis coordinates, clamped to the run. */
   show(from, to) {
     const { begin, end } = this.axis;
-    const width = Math.min(Math.max(to - from, this.axis.isOrder ? 5 : 1000), (end - begin) * 1.06);
+    const width = Math.min(Math.max(to - from, this.axis.narrowest), (end - begin) * 1.06);
     const [middle, edge] = [(from + to) / 2, width * 0.03];
     this.from = Math.min(Math.max(middle - width / 2, begin - edge), end + edge - width);
     this.to = this.from + width;
@@ -108,13 +163,19 @@ class Page {
     const first = Math.max(0, Math.min(pos - Math.round(events * 0.75), count - 1 - events));
     const [from, to] = [this.axis.at[first] ?? 0, this.axis.at[first + events] ?? 1];
     this.show(from - (to - from) * 0.03, to + (to - from) * 0.03);
-    this.moveTo(pos);
   }
 
-  /** Zooms to fit the violation's steps and the timeline that leads from its cause to them. */
-  toViolation() {
+  /**
+   * Chooses the range and the cursor of the opening screen. For a failure, the range covers the steps
+   * of the violation and the timeline that leads from its cause to them.
+   */
+  frameOpeningScreen() {
     const { steps, about } = this.run;
+    this.openingCursor = about.history && !about.violation ? 0 : this.moment;
+    if (about.history) this.showAround(this.openingCursor);
+    else this.fit();
     if (!about.violation) return;
+
     // A check may cite the initial configuration, which is no reason to zoom out to the start.
     const isInitial = ({ k, index }) => k === 'raft.conf' && !index;
     const ends = steps.filter(({ pos }) => !isInitial(this.run.events[pos])).flatMap(({ pos, operation }) => [pos, operation?.end ?? pos]).filter((at) => at >= 0);
@@ -123,21 +184,26 @@ class Page {
     ends.push(...causes.filter((pos) => pos >= 0 && !isInitial(this.run.events[pos])));
     const coordinates = [...ends.map((pos) => this.axis.at[pos]), this.axis.ofTime(about.violation.at)];
     const [from, to] = [Math.min(...coordinates), Math.max(...coordinates)];
-    const room = Math.max((to - from) * 0.2, this.axis.isOrder ? 10 : about.history ? 1e7 : 2e6);
-    if (about.history) this.showAround(this.moment);
+    const room = Math.max((to - from) * 0.2, about.history ? 1e7 : 2e6);
     if (!about.history || from < this.from) this.show(from - room, to + room * 1.2);
-    this.moveTo(this.moment);
   }
 
-  /** Scrolls the lanes, if they don't all fit, until those of the violation's nodes are in view. */
-  revealInvolvedNodes() {
-    const lanes = [...this.drawn.pen.nodes].filter(([id]) => this.isInvolved(id));
-    const lowest = Math.max(0, ...lanes.map(([, { y }]) => y));
-    this.stage.scrollTop = lowest + LANE_MARGIN - this.stage.clientHeight;
+  /** Returns the whole page to the opening screen. */
+  toViolation() {
+    if (!this.run.about.violation) return;
+    this.restore(this.opening);
+    find('#story').scrollTop = 0;
   }
 
-  zoom(factor, at = (this.from + this.to) / 2) {
-    this.show(at - (at - this.from) * factor, at + (this.to - at) * factor);
+  /** Zooms around a coordinate. The default is the cursor if that is in view, so that it stays there. */
+  zoom(factor, at = this.isInView(this.cursor) ? this.axis.at[this.cursor] : (this.from + this.to) / 2) {
+    // `show` would widen a range that is too narrow on both sides, and thereby move the fixed point.
+    const scale = Math.max(factor, this.axis.narrowest / (this.to - this.from));
+    this.show(at - (at - this.from) * scale, at + (this.to - at) * scale);
+  }
+
+  isInView(pos) {
+    return this.from <= this.axis.at[pos] && this.axis.at[pos] <= this.to;
   }
 
   pan(part) {
@@ -151,19 +217,29 @@ class Page {
     this.followsViolation = this.cursor <= this.moment;
     renderState(this);
     renderSelected(this);
-    this.table.reveal(this.cursor);
+    this.table.reveal();
     this.redraw();
   }
 
-  /** Selects an event, and scrolls the timeline and the table to it. */
-  select(pos) {
+  /** Selects an event, or a `log` record that follows it, and scrolls the timeline and the table there. */
+  select(pos, log) {
     if (!(pos >= 0 && pos < this.run.count)) return;
     this.selected = pos;
+    this.selectedLog = log;
     const at = this.axis.at[pos];
-    if (at < this.from || at > this.to) this.show(at - (this.to - this.from) / 2, at + (this.to - this.from) / 2);
+    if (!this.isInView(pos)) this.show(at - (this.to - this.from) / 2, at + (this.to - this.from) / 2);
     this.moveTo(pos);
-    find('#live').textContent = `${actor(this.run, pos)} ${describe(this.run, pos)}, ${shortTime(this.run.time[pos])}`;
-    writeHash(this);
+
+    // The position of a lane depends on the faults in view.
+    this.draw();
+    revealEvent(this, pos);
+    find('#live').textContent = `${find('#selected strong').textContent}, ${shortTime(log?.t ?? this.run.time[pos])}`;
+  }
+
+  /** Selects a row of the table, which is the position of an event or a log record. */
+  selectRow(row) {
+    if (row?.k) this.select(row.after, row);
+    else this.select(row);
   }
 
   /**
@@ -177,9 +253,22 @@ class Page {
     this.select(pos);
   }
 
+  /** Puts `text` in the search box and applies it. If it is invalid, the previous search stays in effect. */
+  search(text) {
+    let problem = '';
+    try {
+      this.filter(text);
+    } catch (error) {
+      if (!(error instanceof QueryError)) throw error;
+      problem = error.message;
+    }
+    renderSearch(this, text, problem);
+  }
+
   /**
-   * Applies a search and returns the number of matching events. Without a search, a server's table has
-   * only its log and its faults, except in the full view, because its packets would bury them.
+   * Fills the table with the events and log records that match a search, and returns their number. Without
+   * a search, a server's table has only its log and its faults, except in the full view, because its packets
+   * would bury them.
    */
   filter(text) {
     const showsLog = this.run.hasServers && this.view !== 'all' && !text.trim();
@@ -191,22 +280,34 @@ class Page {
     this.hits = Uint32Array.from(positions);
     this.matches = this.query ? new Set(positions) : undefined;
     this.table.setRows(positions, matchingLogs(this.run, text));
-    this.table.reveal(this.cursor);
+    this.table.reveal();
+    if (this.axis.isOrder) this.setSpacing(true);
     this.redraw();
-    return positions.length;
+    return this.table.rows.length;
   }
 
-  /** Selects the next (1) or previous (-1) search result. */
+  /** Selects the next (1) or previous (-1) search result, and wraps around at either end. */
   nextHit(direction) {
-    const at = lastIndexWhere(this.hits.length, (at) => this.hits[at] < this.cursor + (direction > 0 ? 1 : 0));
-    this.select(this.hits[direction > 0 ? at + 1 : at] ?? -1);
+    const { rows } = this.table;
+    this.selectRow(rows.at(this.table.neighbor(direction) % rows.length));
+  }
+
+  /** Selects the next (1) or previous (-1) row of the table, if there is one. */
+  nextRow(direction) {
+    this.selectRow(this.table.rows[this.table.neighbor(direction)]);
   }
 
   /** Highlights the chain of causes of the selected event. */
   showCauses() {
     if (this.selected < 0) return;
-    this.causes = withCauses(this.run, [this.selected]);
+    this.trace(this.selected);
     this.setView('story');
+  }
+
+  /** Highlights the causes of the event at `pos`, or those of the violation if it is -1. */
+  trace(pos) {
+    this.traced = pos;
+    this.causes = pos < 0 ? this.causesOfViolation : withCauses(this.run, [pos]);
   }
 
   toggle(name) {
@@ -219,24 +320,28 @@ class Page {
     this.filter(this.query);
   }
 
-  toggleOrder() {
+  /** Spaces the events evenly or by time, and keeps the same ones in view. */
+  setSpacing(isEven) {
     const [from, to] = [this.axis.posUpTo(this.from), this.axis.posUpTo(this.to)];
-    this.axis.order(this.axis.isOrder ? undefined : (pos) => this.hasOrderSlot(pos));
+    this.axis.order(isEven ? (pos) => this.hasOrderSlot(pos) : undefined);
     this.show(this.axis.at[Math.max(0, from)], this.axis.at[Math.max(0, to)]);
   }
 
   /** Returns true if an event gets its own slot when events are spaced evenly. */
   hasOrderSlot(pos) {
-    if (this.matches) return this.matches.has(pos);
+    // A search without matches would put the whole run in one column.
+    if (this.matches?.size) return this.matches.has(pos);
     if (this.view === 'all') return true;
     return this.causes.has(pos) || this.run.core.has(pos) || /^(raft.role|node|fault|op)/.test(this.run.events[pos].k);
   }
 
   redraw() {
     this.frame ??= requestAnimationFrame(() => this.draw());
+    this.address.update();
   }
 
   draw() {
+    cancelAnimationFrame(this.frame);
     this.frame = undefined;
     drawTimeline(this);
     drawOverview(this);
@@ -244,6 +349,7 @@ class Page {
       button.setAttribute('aria-pressed', button.dataset.view === this.view);
     }
     find('#to-order').setAttribute('aria-pressed', this.axis.isOrder);
+    find('#key').value = this.key ?? '';
     find('#point-key').hidden = !this.showsPoints || !this.run.points.length;
     find('#to-points').setAttribute('aria-pressed', this.showsPoints);
   }

@@ -1,14 +1,17 @@
 // The header and the side panel: the explanation, node states, the selected event and the faults.
 // Unlike the canvas, these are ordinary DOM text that can be searched, copied and read aloud.
 
-function renderHeader({ run }) {
+function renderHeader(page) {
+  const { run } = page;
   const { about } = run;
   const labels = { fail: '✗ FAIL', pass: '✓ PASS', inconclusive: '? INCONCLUSIVE' };
   document.documentElement.classList.add(about.verdict);
   document.documentElement.classList.toggle('servers', run.hasServers);
+  document.documentElement.classList.toggle('untimed', !clock.isReal);
+  if (!clock.isReal) find('#table th').textContent = 'number';
   find('#word').textContent = labels[about.verdict] ?? about.verdict;
-  const more = about.others.length ? ` (+${about.others.length} more)` : '';
-  find('#signature').textContent = about.signature + more;
+  find('#signature').textContent = about.signature;
+  renderOtherViolations(page);
   const [headline, rest] = splitSentence(collapsePadding(about.sentence));
   find('#sentence').replaceChildren(headline, element('span', rest));
   const bug = about.injected_bug && `injected bug: ${about.injected_bug}`;
@@ -18,15 +21,64 @@ function renderHeader({ run }) {
     about.history ? quantity(run.operations.size, 'operation') : !about.elided && quantity(run.count, 'event'), about.hash && `hash ${about.hash}`].filter(Boolean).join(' · ');
   find('#reproduce').textContent = about.reproduce;
   find('#again').hidden = !about.reproduce;
-  find('#copy').addEventListener('click', async () => {
-    await navigator.clipboard?.writeText(about.reproduce);
-    find('#copy').textContent = 'Copied';
-  });
+  bindCopy(find('#copy'), find('#reproduce'));
   find('#banner').textContent = about.elided;
   find('#banner').hidden = !about.elided;
   find('#plan').hidden = !about.plan;
   if (about.history) find('#query').placeholder = 'client:c1 k:op.info "text"';
   find('#plan pre').textContent = about.plan ?? '';
+}
+
+/** Makes a button copy the text of `source`. If the browser doesn't allow that, it selects the text. */
+function bindCopy(button, source) {
+  button.addEventListener('click', async () => {
+    try {
+      await navigator.clipboard.writeText(source.textContent);
+      button.textContent = 'Copied';
+    } catch {
+      getSelection().selectAllChildren(source);
+      button.textContent = 'Press Ctrl+C';
+    }
+  });
+}
+
+/** Makes a list item or a table row act like a button, for both the mouse and the keyboard. */
+function onActivate(target, action) {
+  target.tabIndex = 0;
+  target.addEventListener('click', action);
+  target.addEventListener('keydown', (event) => {
+    if (event.key !== 'Enter' && event.key !== ' ') return;
+    action();
+    event.preventDefault();
+  });
+}
+
+/** Lists the run's other violations in the side panel, and lets the header open that list. */
+function renderOtherViolations(page) {
+  const { about, events } = page.run;
+  const violations = events.filter(({ k }) => k === 'check.violation');
+  const shown = violations.find(({ sig, msg }) => sig === about.signature && msg === about.sentence);
+  const others = violations.filter((violation) => violation !== shown);
+  const [button, section] = [find('#more'), find('#others')];
+  button.hidden = section.hidden = !others.length;
+  button.textContent = `+${others.length} more`;
+  const rows = others.map(({ seq, t, sig, msg }) => ({ seq, t, who: `${sig}:`, text: msg }));
+  section.append(eventList(page, rows));
+  button.addEventListener('click', () => {
+    section.open = true;
+    section.scrollIntoView();
+    section.querySelector('summary').focus();
+  });
+}
+
+/** Shows `text` in the search box, with the number of matches or the `problem` that makes it invalid. */
+function renderSearch({ run, query, table }, text, problem) {
+  if (find('#query').value !== text) find('#query').value = text;
+  const total = run.count + run.about.logs.length;
+  find('#hits').textContent = query && !problem ? `${table.rows.length.toLocaleString('en')} of ${total.toLocaleString('en')}` : '';
+  find('#query').setAttribute('aria-invalid', Boolean(problem));
+  find('#problem').hidden = !problem;
+  find('#problem').replaceChildren(paragraph(problem));
 }
 
 /** The number of characters above which a sentence is too long for a heading. */
@@ -51,11 +103,11 @@ function renderWhy(page) {
   const { run } = page;
   find('#why').hidden = !run.steps.length && !run.about.why;
   find('#steps').replaceChildren(...run.steps.map((step) => {
-    const item = element('li', undefined, { tabindex: 0 });
+    const item = element('li');
     const text = element('span');
     text.append(...(step.operation ? operationSummary(run, step.operation) : eventSummary(run, step.pos)));
     item.append(element('b', step.number), text);
-    item.addEventListener('click', () => page.select(step.operation?.end >= 0 ? step.operation.end : step.pos));
+    onActivate(item, () => page.select(step.operation?.end >= 0 ? step.operation.end : step.pos));
     return item;
   }));
   renderOtherOperations(page);
@@ -64,8 +116,8 @@ function renderWhy(page) {
   if (!why) return;
   const clues = why.clues.flatMap((fact) =>
     [paragraph(collapsePadding(fact.text)), eventList(page, fact.evidence, why.marked)]);
-  find('#cause').replaceChildren(...clues);
-  if (clues.length && run.steps.length) find('#cause').append(element('h2', 'Evidence of the violation'));
+  find('#cause').replaceChildren(...clues, ...lossyStops(page));
+  if (find('#cause').children.length && run.steps.length) find('#cause').append(element('h2', 'Evidence of the violation'));
   const property = why.property ? [element('p', `Violated property: ${why.property}.`)] : [];
   if (why.notation) property.push(element('p', why.notation));
   // A section that only repeats the numbered steps adds nothing.
@@ -77,6 +129,29 @@ function renderWhy(page) {
     section.append(element('summary', title), eventList(page, facts.map(factRow), why.marked));
     return section;
   }));
+}
+
+/** The number of stops that lost data which are listed above the evidence. */
+const LOSSY_STOPS_MAX = 3;
+
+/** Lists the stops in the explanation that lost or tore data, which its long timeline would bury. */
+function lossyStops(page) {
+  const { run } = page;
+  const { clues, sections, marked } = run.about.why;
+  const cited = (facts) => facts.flatMap(({ evidence }) => evidence.map(({ seq }) => posOfSeq(run, seq)));
+  const visible = new Set([...cited(clues), ...run.steps.map(({ pos }) => pos)]);
+  const all = [...new Set(cited(sections.flatMap(({ facts }) => facts)))].filter((pos) => !visible.has(pos) && lossOf(run.events[pos]));
+  if (!all.length) return [];
+
+  // A torn write is the likeliest cause of a damaged file. After those, the latest losses come first.
+  const isTorn = (pos) => run.events[pos].torn > 0;
+  const chosen = all.sort((one, other) => isTorn(other) - isTorn(one) || other - one).slice(0, LOSSY_STOPS_MAX);
+  const rows = chosen.map((pos) => {
+    const event = run.events[pos];
+    return { seq: event.seq, t: event.t, who: `${event.node}:`, text: lossOf(event) + (event.fault ? ` (${event.fault})` : '') };
+  });
+  const count = chosen.length < all.length ? ` (${chosen.length} of ${all.length})` : '';
+  return [element('h2', `Stops that lost data${count}`), eventList(page, rows, marked)];
 }
 
 /**
@@ -98,6 +173,7 @@ function eventList(page, rows, marked) {
     button.classList.toggle('step', seq === marked);
     const pos = seq === undefined ? -1 : posOfSeq(page.run, seq);
     button.disabled = pos < 0;
+    button.classList.toggle('lossy', Boolean(lossOf(page.run.events[pos])));
     button.addEventListener('click', () => page.select(pos));
     item.append(button);
     list.append(item);
@@ -137,7 +213,6 @@ function renderOrder({ about: { linearizability }, points }) {
 function renderClients({ run }) {
   const all = [...run.operations.values()];
   find('#clients').hidden = !all.length;
-  find('#clients').classList.toggle('untimed', !clock.isReal);
   const groups = new Map();
   for (const operation of all) {
     const [first, second] = formatCall(operation).split(' ');
@@ -216,13 +291,24 @@ function renderSelected(page) {
   const selected = page.selected < 0 ? page.cursor : page.selected;
   const [box, event] = [find('#selected'), run.events[selected]];
   if (!event) return;
+  if (page.selectedLog) {
+    const [time, node, text] = cellsOfLog(page.selectedLog);
+    box.replaceChildren(element('strong', `${node} ${text}`), element('br'), element('time', time));
+    return;
+  }
+
   const cause = event.cause === undefined ? -1 : posOfSeq(run, event.cause);
   const effect = run.effects.get(event.seq);
   const parts = [element('strong', truncate(`${actor(run, selected)} ${describe(run, selected)}`, HEADING_LENGTH_MAX)), element('br'),
-    element('time', `${preciseTime(event.t)}, seq ${event.seq}`), element('br')];
+    element('time', preciseTime(event.t) + (clock.isReal ? `, seq ${event.seq}` : '')), element('br')];
   const step = (label, pos) => {
     const button = element('button', label, { type: 'button', title: `${actor(run, pos)} ${describe(run, pos)}` });
-    button.addEventListener('click', () => page.select(pos));
+    button.addEventListener('click', () => {
+      page.select(pos);
+      // The button has been replaced, so the keyboard would otherwise start over at the top of the page.
+      const buttons = [...box.querySelectorAll('button')];
+      (buttons.find(({ textContent }) => textContent === label) ?? buttons[0])?.focus();
+    });
     parts.push(button);
   };
   if (cause >= 0) step('← cause', cause);
@@ -255,12 +341,15 @@ function operationFields(run, { begin, end, point }) {
 function renderFaults(page) {
   const { run } = page;
   find('#faults').hidden = !run.faults.length;
+  const losses = new Map(run.events.filter(lossOf).map((event) => [event.fault, `: ${lossOf(event)}`]));
   const rows = run.faults.map((fault) => {
     const row = element('tr', undefined, { class: page.relatedFaults.has(fault.id) ? 'related' : 'unrelated' });
-    const text = faultText(run, fault).replace(/fault f\d+ \((.*?)\)/, '$1') + (fault.isUnused ? ' (armed, but never triggered)' : '');
+    const outcome = fault.isUnused ? ' (armed, but never triggered)' : losses.get(fault.id) ?? '';
+    const text = faultText(run, fault).replace(/fault f\d+ \((.*?)\)/, '$1') + outcome;
+    row.classList.toggle('lossy', losses.has(fault.id));
     const end = fault.end >= 0 ? shortTime(run.time[fault.end]) : '';
     for (const cell of [fault.id, text, shortTime(run.time[fault.begin]), end]) row.append(element('td', cell));
-    row.addEventListener('click', () => page.select(fault.begin));
+    onActivate(row, () => page.select(fault.begin));
     return row;
   });
   find('#faults tbody').replaceChildren(...rows);

@@ -26,6 +26,8 @@ function readRun({ about, events, texts, states }) {
   run.nodes = new Map(about.nodes.map((id) => [id, readStates(states[id] ?? [])]));
   run.operations = readOperations(events);
   if (about.history) describeHistory(run);
+  const searchable = new Array(run.count);
+  run.linesOf = (pos) => (searchable[pos] ??= searchableText(run, pos));
   run.lanes = assignLanes(run);
   run.points = readPoints(run);
   run.messages = readMessages(events, about.nodes);
@@ -54,7 +56,7 @@ function positionsWhere(events, predicate) {
 
 /** Returns true for a disk fault, a failed disk operation, or a crash that lost data. */
 function isDiskFault(event) {
-  return event.k === 'disk.fault' || (event.k === 'node.crash' ? event.lost > 0 : event.k.startsWith('disk.') && event.err);
+  return event.k === 'disk.fault' || lossOf(event) || (event.k.startsWith('disk.') && event.err);
 }
 
 /** Returns the position of the event with sequence number `seq`, or -1 if it was omitted. */

@@ -22,10 +22,7 @@ function renderRecipe({ run }) {
   const { steps } = run.about;
   find('#recipe').hidden = !steps;
   find('#recipe pre').textContent = steps ?? '';
-  find('#recipe button').addEventListener('click', async () => {
-    await navigator.clipboard?.writeText(steps);
-    find('#recipe button').textContent = 'Copied';
-  });
+  bindCopy(find('#recipe button'), find('#recipe pre'));
 }
 
 /** Renders the server's version, and each node's command lines and configuration files. */

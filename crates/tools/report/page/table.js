@@ -10,8 +10,8 @@ class Table {
     this.body = find('#table tbody');
     this.scroll.addEventListener('scroll', () => this.draw(), { passive: true });
     this.body.addEventListener('click', ({ target }) => {
-      const row = target.closest('tr[data-pos]');
-      if (row) page.select(Number(row.dataset.pos));
+      const row = target.closest('tr[aria-rowindex]');
+      if (row) page.selectRow(this.rows[row.getAttribute('aria-rowindex') - 2]);
     });
   }
 
@@ -42,7 +42,7 @@ class Table {
 
   space(rows) {
     const space = element('tr', undefined, { 'aria-hidden': 'true' });
-    const cell = element('td', undefined, { colspan: 4 });
+    const cell = element('td');
     cell.style.height = `${rows * ROW_HEIGHT}px`;
     cell.style.padding = 0;
     space.append(cell);
@@ -50,32 +50,46 @@ class Table {
   }
 
   row(pos, at) {
-    const { run, selected } = this.page;
-    const description = describe(run, pos);
+    const { run, selected, selectedLog } = this.page;
     const row = element('tr', undefined, { 'data-pos': pos, 'aria-rowindex': at + 2,
-      'aria-selected': pos === selected, title: description });
+      'aria-selected': pos === selected && !selectedLog, title: describe(run, pos) });
     if (run.core.has(pos)) row.className = 'core';
     const mark = run.core.has(pos) ? '✗ ' : '';
-    const { seq } = run.events[pos];
-    const brief = run.about.server_log[seq] ?? leadWithFatalMessage(description);
-    for (const text of [mark + seq, preciseTime(run.time[pos]), actor(run, pos), brief]) {
-      row.append(element('td', text));
-    }
+    const number = clock.isReal ? run.events[pos].seq : exactTime(run.time[pos]);
+    for (const text of [mark + number, ...cellsOfEvent(run, pos)]) row.append(element('td', text));
     return row;
   }
 
-  logRow({ after, t, node, text }, at) {
-    const row = element('tr', undefined, { 'data-pos': after, 'aria-rowindex': at + 2, title: text });
+  logRow(log, at) {
+    const row = element('tr', undefined, { 'aria-rowindex': at + 2, 'aria-selected': log === this.page.selectedLog, title: log.text });
     row.className = 'log';
-    for (const cell of ['', preciseTime(t), node, text]) row.append(element('td', cell));
+    for (const text of ['', ...cellsOfLog(log)]) row.append(element('td', text));
     return row;
   }
 
-  /** Scrolls the event at `pos` into view. */
-  reveal(pos) {
+  /** Returns the index of the last row at or before the cursor, or -1 if there is none. */
+  indexOfCursor() {
+    const { cursor, selectedLog, run: { about: { logs } } } = this.page;
+    const isBefore = (row) => {
+      if (!row.k) return row <= cursor;
+      return selectedLog ? logs.indexOf(row) <= logs.indexOf(selectedLog) : row.after < cursor;
+    };
+    return lastIndexWhere(this.rows.length, (at) => isBefore(this.rows[at]));
+  }
+
+  /** Returns the index of the row after (1) or before (-1) the cursor. It may be just out of bounds. */
+  neighbor(direction) {
+    const at = this.indexOfCursor();
+    const { selectedLog, selected, cursor } = this.page;
+    if (this.rows[at] !== (selectedLog ?? cursor)) return direction > 0 ? at + 1 : at;
+    // Until something is selected, the row at the cursor is itself the nearest one.
+    return selected < 0 ? at : at + direction;
+  }
+
+  /** Scrolls the cursor into view. */
+  reveal() {
     this.draw();
-    const isBefore = (at) => (this.rows[at].k ? this.rows[at].after < pos : this.rows[at] <= pos);
-    const top = Math.max(0, lastIndexWhere(this.rows.length, isBefore)) * ROW_HEIGHT;
+    const top = Math.max(0, this.indexOfCursor()) * ROW_HEIGHT;
     const { scrollTop, clientHeight } = this.scroll;
     if (top < scrollTop + ROW_HEIGHT || top > scrollTop + clientHeight - 3 * ROW_HEIGHT) {
       // The causes of an event precede it, so they get most of the room.
@@ -84,3 +98,12 @@ class Table {
     this.draw();
   }
 }
+
+/** Returns the time, the place and the description with which the table shows the event at `pos`. */
+function cellsOfEvent(run, pos) {
+  const brief = run.about.server_log[run.events[pos].seq] ?? leadWithFatalMessage(describe(run, pos));
+  return [preciseTime(run.time[pos]), actor(run, pos), brief];
+}
+
+/** Returns the time, the place and the text with which the table shows a log record. */
+const cellsOfLog = ({ t, node, text }) => [preciseTime(t), node, text];

@@ -5,6 +5,10 @@
 const GUTTER = 76;
 const FAULT_ROWS_MAX = 4;
 const OPERATOR_HEIGHT = 30;
+const AXIS_HEIGHT = 22;
+
+/** The room above and below the middle of a lane that its labels need, in pixels. */
+const LANE_MARGIN = 26;
 
 function drawTimeline(page) {
   const { run, canvas, stage } = page;
@@ -46,6 +50,41 @@ function drawTimeline(page) {
   pen.c.restore();
   drawNames(pen);
   pen.drawLabels();
+
+  // This copy of the time axis stays in place while the lanes scroll.
+  const pinned = new Pen(find('#ticks'), page, AXIS_HEIGHT);
+  drawAxis(pinned);
+  pinned.drawLabels();
+}
+
+/** Returns the lane of the event at `pos`, or undefined if it has none or that is hidden. */
+function laneOfEvent(pen, pos) {
+  const event = pen.axis.run.events[pos];
+  return pen.nodes.get(event?.node) ?? pen.laneOfClient(event?.client);
+}
+
+/** Scrolls as little as possible to bring `lanes` into view. If they don't all fit, the first one is preferred. */
+function revealLanes({ stage }, lanes) {
+  for (const { y } of lanes.filter(Boolean).reverse()) {
+    const least = y + LANE_MARGIN - stage.clientHeight;
+    const most = y - LANE_MARGIN - AXIS_HEIGHT;
+    stage.scrollTop = Math.min(Math.max(stage.scrollTop, least), most);
+  }
+}
+
+/** Scrolls to the lane of the event at `pos`. An operation is drawn on the lane of its client. */
+function revealEvent(page, pos) {
+  const { pen } = page.drawn;
+  revealLanes(page, [pen.laneOfClient(page.run.events[pos].client), laneOfEvent(pen, pos)]);
+}
+
+/** Scrolls to the lanes of the violation. Its last step is the most important one. */
+function revealEvidence(page) {
+  const { pen } = page.drawn;
+  const steps = page.run.steps.map(({ pos, operation }) => (operation ? pen.laneOfClient(operation.client) : laneOfEvent(pen, pos)));
+  const nodes = [...pen.nodes].filter(([id]) => page.isInvolved(id)).map(([, lane]) => lane);
+  page.stage.scrollTop = 0;
+  revealLanes(page, [...steps.reverse(), ...nodes]);
 }
 
 /** Returns the heights of a node lane and a client lane. Spare space goes to the nodes. */
@@ -60,7 +99,7 @@ function drawAxis(pen) {
     pen.line(ink.line, 1, [], [pen.x(at), 4], [pen.x(at), pen.height]);
     pen.label(text, pen.x(at) + 4, 11, { color: ink.soft, rank: 90, inside: pen.right + 12 });
   }
-  drawPauses(pen, 22, pen.height, 11);
+  drawPauses(pen, AXIS_HEIGHT, pen.height, 11);
 }
 
 /** Draws each collapsed period as a hatched band, with its duration at height `labelY`. */
@@ -112,8 +151,7 @@ function drawHits(pen) {
   let reach = new Map();
   for (const pos of page.hits) {
     const x = pen.xOf(pos);
-    const event = page.run.events[pos];
-    const lane = pen.nodes.get(event.node) ?? pen.laneOfClient(event.client);
+    const lane = laneOfEvent(pen, pos);
     if (!lane || x < pen.left || x > pen.right || x < (reach.get(lane) ?? -1) + 1) continue;
     reach.set(lane, x);
     pen.line(ink.pick, 2, [], [x, lane.y - 11], [x, lane.y + 11]);
@@ -126,8 +164,7 @@ function drawCursor(pen) {
   const bad = page.run.about.violation ? pen.x(pen.axis.ofTime(page.run.about.violation.at)) : -9;
   if (x < pen.left || x > pen.right || (page.selected < 0 && Math.abs(x - bad) < 2)) return;
   pen.line(ink.pick, 1.5, [2, 3], [x, 16], [x, pen.height]);
-  const event = page.run.events[page.cursor];
-  const lane = pen.nodes.get(event?.node) ?? pen.laneOfClient(event?.client);
+  const lane = laneOfEvent(pen, page.cursor);
   if (!lane) return;
   c.fillStyle = ink.pick;
   c.beginPath();

@@ -22,7 +22,7 @@ const STYLE: &str = include_str!("../page/page.css");
 
 /// The JavaScript files of the report, which are concatenated into one module in this order.
 /// Top-level code in each file may refer only to earlier files.
-const SCRIPT: [&str; 20] = [
+const SCRIPT: [&str; 21] = [
     include_str!("../page/format.js"),
     include_str!("../page/history.js"),
     include_str!("../page/run.js"),
@@ -40,6 +40,7 @@ const SCRIPT: [&str; 20] = [
     include_str!("../page/panel.js"),
     include_str!("../page/cluster.js"),
     include_str!("../page/server.js"),
+    include_str!("../page/address.js"),
     include_str!("../page/page.js"),
     include_str!("../page/input.js"),
     include_str!("../page/main.js"),
@@ -100,6 +101,6 @@ mod tests {
     fn report_assets_are_small() {
         let bytes =
             TEMPLATE.len() + STYLE.len() + SCRIPT.iter().map(|file| file.len()).sum::<usize>();
-        assert!(bytes < 155_000, "the template, style sheet and script total {bytes} bytes");
+        assert!(bytes < 175_000, "the template, style sheet and script total {bytes} bytes");
     }
 }

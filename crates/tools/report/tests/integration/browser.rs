@@ -192,9 +192,8 @@ fn keyboard_shortcuts_navigate_the_run() {
     assert_eq!(browser.evaluate("squall.selected"), 101);
     browser.press("{");
     assert_eq!(browser.evaluate("squall.selected"), 100);
-    let hash = browser.evaluate("location.hash");
     browser.press("v");
-    browser.open(&page, hash.as_str().expect("`location.hash` is a string"));
+    browser.open(&page, "#sel=100");
     assert_eq!(browser.evaluate("squall.selected"), 100);
     browser.press("/");
     assert_eq!(browser.evaluate("document.activeElement.id"), "query");
