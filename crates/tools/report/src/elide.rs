@@ -52,9 +52,16 @@ pub(crate) fn elide_events(events: &[Event], focus: usize, limit: usize, inspect
         }
         _ => "are not shown".to_owned(),
     };
+    let earliest = match keep.iter().position(|keep| *keep) {
+        Some(first) if rare > limit => {
+            format!("it starts at {}, and ", format_time(events[first].at))
+        }
+        _ => String::new(),
+    };
     let banner = format!(
-        "This report has {shown} of the run's {} events: messages, disk writes, log entries \
-         and log lines {kept}. To see all events, run: {inspect}",
+        "This report has {shown} of the run's {} events: {earliest}routine ones, such as messages, \
+         requests, timers, disk writes, log entries and log lines, {kept}. To see all events, run: \
+         {inspect}",
         events.len()
     );
     Elided { keep, banner }
@@ -136,6 +143,7 @@ mod tests {
         let elided = elide_events(&events(1000), 999, 50, "look");
         assert_eq!(elided.keep.iter().filter(|keep| **keep).count(), 50);
         assert!(elided.keep[990]);
+        assert!(elided.banner.contains("it starts at "), "{}", elided.banner);
     }
 
     #[test]
