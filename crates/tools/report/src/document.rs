@@ -19,7 +19,7 @@ use squall_trace::{CheckId, Event, EventKind, Violation, format_hash, text, writ
 use crate::elide::{MAX_REPORT_EVENTS, elide_events};
 use crate::input::ReportInput;
 use crate::state::{NodeState, StateTable};
-use crate::steps::{describe_steps, logged_version};
+use crate::steps::{describe_run, describe_steps, logged_version};
 use crate::why::{explain_failure, is_stack_frame, shorten_log_line};
 
 /// The work limit for the linearizability search that finds a counterexample to draw. The verdict
@@ -62,7 +62,11 @@ pub(crate) fn build_document(input: &ReportInput) -> String {
     let mut about = report_metadata(input, moment);
     let failed = input.violations.first().filter(|_| input.history.is_none());
     let until_failure = input.events.get(..=last).unwrap_or_default();
-    about["steps"] = failed.map(|found| describe_steps(until_failure, found)).into();
+    let why = explain_failure(&input.events, &input.focus).ok();
+    let why = why.map(|explanation| explanation.with_logs(&input.logs));
+    let steps = failed.map(|found| describe_steps(until_failure, found, why.as_ref()));
+    about["steps"] = steps.map(|steps| describe_run(input) + &steps).into();
+    about["why"] = why.map(|explanation| explanation.to_json()).into();
     about["logs"] = log_records(input, &elided.keep);
     about["server_log"] = server_log(&input.events, &elided.keep);
     about["complete"] = elided.keep.iter().take_while(|keep| **keep).count().into();
@@ -165,7 +169,6 @@ fn report_metadata(input: &ReportInput, moment: Nanos) -> Value {
         "verdict": input.verdict,
         "signature": first.map_or("", |found| &found.signature),
         "sentence": first.map_or(&input.reason, |found| &found.message),
-        "others": input.violations.iter().skip(1).map(|found| &found.signature).collect::<Vec<_>>(),
         "name": input.name,
         "seed": header.filter(|header| header.verify().is_ok()).map(|header| header.seed.to_string()),
         "system": build.map(|build| format!("{} {}", build.system, build.system_version)),
@@ -177,7 +180,6 @@ fn report_metadata(input: &ReportInput, moment: Nanos) -> Value {
         "version": logged_version(&input.events),
         "timed": input.is_timed,
         "reproduce": input.commands.reproduce,
-        "why": explanation(input),
         "violation": violation,
         "linearizability": linearizability(input),
         "history": input.history.as_ref().map(|history| json!({
@@ -194,12 +196,6 @@ fn report_metadata(input: &ReportInput, moment: Nanos) -> Value {
         },
         "plan": header.map(|header| serde_json::to_string_pretty(&header.scenario).unwrap_or_default()),
     })
-}
-
-/// Returns the explanation of the selected violation, or null if there is none.
-fn explanation(input: &ReportInput) -> Value {
-    explain_failure(&input.events, &input.focus)
-        .map_or(Value::Null, |explanation| explanation.with_logs(&input.logs).to_json())
 }
 
 /// Returns the time at which the first violation became certain, or the end of the run if there is

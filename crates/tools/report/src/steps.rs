@@ -8,7 +8,10 @@ use std::fmt::Write as _;
 
 use squall_history::OpId;
 use squall_trace::text::{actor_name, describe_event, format_time};
-use squall_trace::{Event, EventKind, FaultKind, Violation};
+use squall_trace::{BuildInfo, Event, EventKind, FaultKind, Violation};
+
+use crate::input::ReportInput;
+use crate::why::Explanation;
 
 /// The number of operations up to which all of them are steps.
 const MAX_OPERATIONS: usize = 20;
@@ -16,8 +19,36 @@ const MAX_OPERATIONS: usize = 20;
 /// The maximum number of steps. The earliest ones are omitted.
 const MAX_STEPS: usize = 100;
 
-/// Returns the steps that lead to `violation`. `events` must end with the failure.
-pub(crate) fn describe_steps(events: &[Event], violation: &Violation) -> String {
+/// The size of the explanation's summary, in characters and in lines.
+const SUMMARY_COLUMNS: usize = 100;
+const SUMMARY_LINES: usize = 20;
+
+/// Returns the lines that identify a run: the versions, the scenario and the seed, and the command that
+/// reproduces it.
+pub(crate) fn describe_run(input: &ReportInput) -> String {
+    // A header that has been changed may have another seed than its run.
+    let Some(header) = input.header.as_ref().filter(|header| header.verify().is_ok()) else {
+        return String::new();
+    };
+    let BuildInfo { squall, system, system_version, .. } = &header.build;
+
+    let mut text = format!(
+        "Found by Squall {squall} in {system} {system_version}, with seed {} of {}.\n",
+        header.seed, header.name
+    );
+    if !input.commands.reproduce.is_empty() {
+        let _ = writeln!(text, "To reproduce it: {}", input.commands.reproduce);
+    }
+    text + "\n"
+}
+
+/// Returns the steps that lead to `violation`, and the gist of its `explanation`. `events` must end with
+/// the failure.
+pub(crate) fn describe_steps(
+    events: &[Event],
+    violation: &Violation,
+    explanation: Option<&Explanation>,
+) -> String {
     let invoked = events.iter().filter_map(|event| match event.kind {
         EventKind::Invoke { id, .. } => Some(id),
         _ => None,
@@ -41,6 +72,15 @@ pub(crate) fn describe_steps(events: &[Event], violation: &Violation) -> String 
         let _ = writeln!(text, "{number}. {}", step.replace('\n', "\n   "));
     }
     let _ = writeln!(text, "\nResult ({}): {}", violation.signature, violation.message);
+
+    // The steps only say what was done to the cluster, and not what went wrong inside of it.
+    if let Some(explanation) = explanation {
+        if let Some(property) = explanation.property {
+            let _ = writeln!(text, "Violated property: {property}.");
+        }
+        let summary = explanation.summary(SUMMARY_COLUMNS, SUMMARY_LINES);
+        let _ = writeln!(text, "\n{}", summary.trim_end());
+    }
 
     let others = all.len() - shown.len();
     if skipped + others > 0 {
@@ -177,7 +217,7 @@ mod tests {
             ops: vec![OpId { client: 1, number: operations }],
             ..Violation::new(squall_trace::Signature::new("sut", "halt"), "n1 halted")
         };
-        describe_steps(&events, &violation)
+        describe_steps(&events, &violation, None)
     }
 
     #[test]
