@@ -32,6 +32,11 @@ pub(crate) fn describe(summary: &SweepSummary, is_verbose: bool) -> Vec<String> 
             let prefix = match result.reason() {
                 Some(reason) => format!("not tested in {runs} ({reason})"),
                 None if result == HealthResult::Met => format!("passed in {runs}"),
+                // A node that stays down after a crash fails the check too, so the number may exceed that
+                // of any one signature.
+                None if check == HealthCheck::Service => {
+                    format!("failed in {runs} (the stalls, plus crashes that left a node down)")
+                }
                 None => format!("failed in {runs}"),
             };
             sentences.push(format!("{prefix}: {}", check.subject()));

@@ -136,7 +136,12 @@ fn failures(summary: &SweepSummary, heading: &str, is_listed: fn(&Status) -> boo
             format!(" <a href=\"{}\">Open the report</a>", escape(page))
         });
         let scenarios: Vec<&str> = group.scenarios.keys().map(String::as_str).collect();
-        let commands = group.commands(&summary.program).into_iter().map(|command| {
+        // Other reports leave out the plain run if it would lead with another violation.
+        let mut commands = group.commands(&summary.program);
+        if !commands.contains(&group.reproduce) {
+            commands.push(group.reproduce.clone());
+        }
+        let commands = commands.into_iter().map(|command| {
             format!("<pre><code class=\"language-sh\">{}</code></pre>", escape(&command))
         });
         let explanation = match group.explanation.is_empty() {
@@ -161,7 +166,18 @@ fn failures(summary: &SweepSummary, heading: &str, is_listed: fn(&Status) -> boo
             triage(summary, group),
         )
     });
-    section(heading, "", &cards.collect::<String>())
+    section(heading, overlap_note(summary), &cards.collect::<String>())
+}
+
+/// Returns the reason why the runs of the signatures add up to more than the totals, if they do.
+fn overlap_note(summary: &SweepSummary) -> &'static str {
+    let listed: u64 = summary.signatures.iter().map(|group| group.seeds).sum();
+    if listed > summary.fail + summary.known + summary.expected {
+        "A run can have several signatures and counts under each, so these numbers add up to more \
+         than the totals above."
+    } else {
+        ""
+    }
 }
 
 /// Renders every run of a group under its message, so that the reader can tell whether they have one

@@ -117,6 +117,31 @@ fn html_report_links_failures_and_escapes_scripts() {
 }
 
 #[test]
+fn html_report_says_when_runs_have_several_signatures() {
+    let mut summary = failing();
+    summary.signatures.truncate(1);
+    summary.fail = summary.signatures[0].seeds;
+    summary.known = 0;
+    summary.expected = 0;
+    assert!(!render_html(&summary).contains("several signatures"));
+
+    summary.signatures.push(summary.signatures[0].clone());
+    assert!(render_html(&summary).contains("several signatures"));
+}
+
+#[test]
+fn html_report_has_one_command_that_reruns_each_signature() {
+    let mut summary = failing();
+    summary.signatures.truncate(1);
+    summary.signatures[0].trace = Some("traces/a.jsonl.zst".to_owned());
+    summary.signatures[0].reproduce = "squall run swarm --seed 9".to_owned();
+    for position in [0, 4] {
+        summary.signatures[0].position = position;
+        assert_eq!(render_html(&summary).matches(">squall run swarm --seed 9<").count(), 1);
+    }
+}
+
+#[test]
 fn html_report_leads_with_new_failures_and_then_known_ones() {
     let mut summary = failing();
     summary.signatures.truncate(1);
