@@ -1,4 +1,4 @@
-# The slow suites that run every night. They need only Rust, Go and Python, and `manual.yml` has the others.
+# The slow suites that run every night. They need little that the runner lacks, and `manual.yml` has the others.
 name: nightly
 on:
   schedule:
@@ -22,6 +22,8 @@ jobs:
           - { task: determinism }
           - { task: detection }
           - { task: python }
+          # This uses the runner's Node.js, Chrome and Firefox.
+          - { task: reports, apt: etcd-server }
           - { task: guides, go: true }
           - { task: go, go: true }
           - { task: projects, go: true }
@@ -37,6 +39,9 @@ jobs:
         with:
           go-version: "1.26.8"
           cache: false
+      - name: Install system packages
+        if: matrix.apt
+        run: sudo apt-get update -q && sudo apt-get install -qy --no-install-recommends ${{ matrix.apt }}
       - name: Install Rust tools
         if: matrix.crates
         run: cargo install --locked ${{ matrix.crates }}
