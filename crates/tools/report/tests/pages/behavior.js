@@ -292,6 +292,11 @@ export function testContents() {
     return withReport(report, async (tab) => assert.ok(await tab.evaluate(() => squall.draw().labels.includes('backup failed'))));
   });
 
+  it('bytes that are not printable are shown as escapes', () => {
+    const report = edited('binary', (trace) => trace.replace(/("k":"op.invoke".*"key":)"\w+"/g, '$1{"hex":"61ff"}'));
+    return withReport(report, async (tab) => assert.ok(await tab.evaluate(() => squall.draw().labels.some((text) => text.includes('a\\xff')))));
+  });
+
   it('failure to load only blames a browser that lacks a feature', async () => {
     const page = readFileSync(history(), 'utf8');
     const bannerOf = (text) => {
