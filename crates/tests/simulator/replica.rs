@@ -73,3 +73,18 @@ fn transfer_only_ends_at_its_own_timeout() {
         assert_eq!(can_start_third.get(), Some(has_ended), "{timer}");
     }
 }
+
+#[test]
+fn result_names_what_the_kit_has_supplied() {
+    let plan = squall_simulator::build_plan(
+        &squall_scenario::parse_scenario("s.toml", "about = 'x'", &[]).unwrap(),
+        1,
+    );
+    let supplied = |contract| {
+        let listed = squall_simulator::EffectivePlan::new(&plan, contract).unsupported.into_keys();
+        let supplied = listed.filter(|feature| feature.reason.contains("squall-kit"));
+        Vec::from_iter(supplied.map(|feature| feature.item))
+    };
+    assert_eq!(supplied(Replica::CONTRACT), ["log", "replies", "store"]);
+    assert_eq!(supplied(Contract::MINIMAL), [""; 0]);
+}

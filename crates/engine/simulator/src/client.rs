@@ -885,7 +885,8 @@ impl Client {
             self.replica_ops.retain(|other| other.node != request.node);
         }
 
-        let redirects = [Some(Refusal::NotLeader { hint: 0 }), world.contract().follower_refusal];
+        let redirects =
+            [Some(Refusal::NotLeader { hint: 0 }), world.contract().server.follower_refusal];
         let is_redirected = match outcome {
             Outcome::Failed(reason) | Outcome::Unknown(reason) => {
                 redirects.into_iter().flatten().any(|refusal| *reason == refusal.name())
@@ -1160,8 +1161,11 @@ impl Timeouts {
         let attempt = least.max(waited / turns);
 
         // The backoff grows too, and faster if requests are expensive to simulate.
-        let growing =
-            if world.contract().is_expensive { waited / turns } else { waited / turns / turns };
+        let growing = if world.contract().server.is_expensive {
+            waited / turns
+        } else {
+            waited / turns / turns
+        };
         let backoff = world.backoff().max(growing);
 
         Timeouts {

@@ -22,9 +22,9 @@ use squall_environment::{Disk, StreamKey};
 use squall_scenario::CrashMode;
 use squall_system::options::OptionValue;
 use squall_system::panics::{Panic, catch_panic};
+use squall_system::server_contract::Replacement;
 use squall_system::{
-    BootContext, ConfigOverrides, Effect, Halt, NodeId, NodeSet, NodeStatus, RaftEvent,
-    Replacement, StartMode,
+    BootContext, ConfigOverrides, Effect, Halt, NodeId, NodeSet, NodeStatus, RaftEvent, StartMode,
 };
 use squall_trace::{
     AppliedExemption, DiskContents, DropReason, Event, EventKind, Exemption, FaultId, MessageId,

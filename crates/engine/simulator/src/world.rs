@@ -158,7 +158,8 @@ impl<'a> World<'a> {
         // writes contain the clients' values.
         let session = DiagnosticsContext::current();
         if session.wants_message_contents()
-            && (contract.is_black_box || !contract.raft_events.contains(RaftEventKind::Persisted))
+            && (contract.server.is_black_box
+                || !contract.raft_events.contains(RaftEventKind::Persisted))
         {
             recorder.written_values = Some(WrittenValues::default());
         }
@@ -224,7 +225,7 @@ impl<'a> World<'a> {
     /// Returns the delay before a rejected attempt is retried. If requests are expensive,
     /// clients wait for a part of the election timeout.
     pub(crate) fn backoff(&self) -> Nanos {
-        match self.contract().is_expensive {
+        match self.contract().server.is_expensive {
             true => BACKOFF.max(self.effective_plan.election_timeout() / BACKOFFS_PER_TIMEOUT),
             false => BACKOFF,
         }

@@ -791,7 +791,7 @@ fields! {
         followers_reject: bool = DeclaredFlag,
         /// Whether requests and runs take much real time.
         is_expensive: bool = DeclaredFlag("expensive"),
-        /// Whether the nodes can only be observed from the outside. See [`Contract::is_black_box`].
+        /// Whether the nodes can only be observed from the outside.
         is_black_box: bool = DeclaredFlag("opaque"),
     }
 }
@@ -813,10 +813,11 @@ impl SystemContract {
                 .election_timeout
                 .effective_value(requested.election_timeout()),
             tick: requested.tick,
-            is_expensive: contract.is_expensive,
-            is_black_box: contract.is_black_box,
-            auto_join: contract.auto_join,
-            followers_reject: contract.follower_refusal == Some(squall_system::Refusal::Dropped),
+            is_expensive: contract.server.is_expensive,
+            is_black_box: contract.server.is_black_box,
+            auto_join: contract.server.auto_join,
+            followers_reject: contract.server.follower_refusal
+                == Some(squall_system::Refusal::Dropped),
             ..SystemContract::default()
         }
     }

@@ -4,6 +4,9 @@
 //! steps to plug in your library, then set `nodes = 3` in `scenarios/basic.toml` and remove
 //! `--set cluster.nodes=1` from the workflow. [`Replica`] provides the rest: the write-ahead log,
 //! the key-value store, pending requests, and the events that the checkers need.
+//!
+//! Your own log, store and replies therefore don't run here. To test those, see "Test a server" in
+//! Squall's book.
 
 use squall::system::{
     BootContext, Contract, Effects, EntryFingerprint, EntryKind, Halt, Input, LinkContract,

@@ -10,9 +10,8 @@ use std::path::{Path, PathBuf};
 use squall_scenario::Scenario;
 use squall_scenario::{ClusterOptions, TierName};
 use squall_system::options::OptionValue;
-use squall_system::{
-    Capabilities, Nanos, NodeId, NodeSet, OptionSpec, RaftEventKind, Replacement, Role,
-};
+use squall_system::server_contract::Replacement;
+use squall_system::{Capabilities, Nanos, NodeId, NodeSet, OptionSpec, RaftEventKind, Role};
 
 use crate::Error;
 use crate::layout::{HERE, LINKS, Layout};

@@ -119,6 +119,7 @@ impl Replica {
         capabilities: Self::CAPABILITIES,
         max_value_bytes: Some(crate::command::DECLARED_VALUE_BYTES),
         raft_events: Self::RAFT_EVENTS,
+        uses_kit: true,
         ..Contract::MINIMAL
     };
 

@@ -18,7 +18,8 @@
 //! };
 //! ```
 
-use crate::{Nanos, NodeSet, OpKinds, RaftEventKinds, Refusal, SettingsSupport};
+use crate::server_contract::ServerContract;
+use crate::{RaftEventKinds, SettingsSupport};
 
 /// The faults that a system tolerates and the operations it supports.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -42,21 +43,6 @@ pub struct Contract {
     pub allows_rejoining: bool,
     /// Whether a `membership` fault may turn a voter into a learner, if learners are supported.
     pub allows_demotion: bool,
-    /// Whether the system may be stuck until NTP has corrected a clock that is behind the others.
-    pub needs_synchronized_clocks: bool,
-    /// Whether requests and runs take much real time. Clients then retry less often, and the shrinker
-    /// tries fewer and shorter runs.
-    pub is_expensive: bool,
-    /// Whether the nodes can only be observed from the outside, as a server binary can.
-    ///
-    /// The simulator can't read such a node's messages, or ask it for its log and its progress. The
-    /// node may still report roles and Raft events, but an observer that was added to it can miss
-    /// things, such as the work of a recovery tool. So the cluster's progress is judged by what its
-    /// clients see, and its members are those that the simulator has requested.
-    pub is_black_box: bool,
-    /// Whether nodes read their files through a page cache. Bit rot then only counts from the moment
-    /// at which a restarted node reads the damaged bytes.
-    pub has_page_cache: bool,
     /// The requests and guarantees that the system supports.
     pub capabilities: Capabilities,
     /// The bytes that the system accepts in a value.
@@ -94,23 +80,12 @@ pub struct Contract {
     /// The rules of the `spec` check that the system is not held to, as signatures such as
     /// `spec/vote-not-durable`. Use this for a deliberate deviation that no variation describes.
     pub disabled_rules: &'static [&'static str],
-    /// Whether the cluster adds the nodes that it discovers, without being asked. It may then also
-    /// undo a removal.
-    pub auto_join: bool,
-    /// The way in which a server's operator replaces a voter that has lost its disk, if there is one.
-    pub replace: Option<Replacement>,
-    /// Whether a server's operator can ask each replica for a digest of its state.
-    pub digest: bool,
-    /// The nodes of the tier that serves a server's clients, or `None` if the voters do.
-    pub serves_clients: Option<NodeSet>,
-    /// The time that a server's operator may need to form the cluster without faults, in nanoseconds.
-    pub time_to_form: Nanos,
-    /// The kinds of operation that every serving node performs in a cluster without faults, or `None`
-    /// if they are unknown.
-    pub common_operations: Option<OpKinds>,
-    /// The refusal with which a healthy node answers a read that only the leader serves, or `None` if
-    /// that is unknown.
-    pub follower_refusal: Option<Refusal>,
+    /// Internal to Squall: whether `squall-kit` supplies the node's log, store and replies.
+    #[doc(hidden)]
+    pub uses_kit: bool,
+    /// Internal to Squall, and only set for a server binary.
+    #[doc(hidden)]
+    pub server: ServerContract,
     /// Reserves room for new fields. Unlike `#[non_exhaustive]`, it allows the `..base` syntax.
     #[doc(hidden)]
     pub _non_exhaustive: (),
@@ -198,15 +173,6 @@ pub enum RestartContract {
     /// A node keeps no durable state, so it could only rejoin under a new ID. The simulator never
     /// crashes or restarts nodes, and skips the final durability check.
     Volatile,
-}
-
-/// The way in which a server's operator replaces a voter that has lost its disk.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Replacement {
-    /// The member is removed, and its empty machine is added as a new one.
-    Rejoin,
-    /// The node starts on the empty disk, and stays a member.
-    Restart,
 }
 
 /// The guarantees that a node's file system gives in a crash, from the weakest to the strongest.
@@ -297,6 +263,10 @@ pub struct FilePrefixes {
 }
 
 impl Contract {
+    /// The reason under which a result lists the parts of a node that the kit has supplied.
+    #[doc(hidden)]
+    pub const SUPPLIED_BY_KIT: &str = "squall-kit supplies them, in place of your own code";
+
     /// The weakest contract: reliable links, no restarts, no Raft events, and only put and get.
     pub const MINIMAL: Contract = Contract {
         link: LinkContract::STREAMS,
@@ -306,10 +276,6 @@ impl Contract {
         restart_after_disk_error: false,
         allows_rejoining: true,
         allows_demotion: true,
-        needs_synchronized_clocks: false,
-        is_expensive: false,
-        is_black_box: false,
-        has_page_cache: false,
         capabilities: Capabilities::NONE,
         values: ValueAlphabet::Plain,
         max_value_bytes: None,
@@ -321,13 +287,8 @@ impl Contract {
         settings: SettingsSupport::UNKNOWN,
         variations: &RaftVariation::ALL,
         disabled_rules: &[],
-        auto_join: false,
-        replace: None,
-        digest: false,
-        serves_clients: None,
-        time_to_form: 0,
-        common_operations: None,
-        follower_refusal: None,
+        uses_kit: false,
+        server: ServerContract::NONE,
         _non_exhaustive: (),
     };
 }

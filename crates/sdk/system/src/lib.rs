@@ -88,6 +88,8 @@ pub mod overrides;
 pub mod panics;
 pub mod raft_event;
 pub mod request;
+#[doc(hidden)]
+pub mod server_contract;
 pub mod settings;
 pub mod status;
 pub mod summary;
@@ -97,7 +99,7 @@ pub mod value;
 pub use contents::FileContents;
 pub use contract::{
     Capabilities, Contract, CrashModel, FilePrefixes, LinkContract, ModelSupport, RaftVariation,
-    Replacement, RestartContract, ValueAlphabet,
+    RestartContract, ValueAlphabet,
 };
 pub use digest::Digest;
 pub use disk::{DiskFailure, DiskOutcome, Files};

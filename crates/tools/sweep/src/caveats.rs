@@ -3,6 +3,7 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use squall_system::Contract;
 use squall_trace::Exemption;
 
 use crate::format::{COLUMNS, TEXT_COLUMN, format_count, format_thousands, wrap_text};
@@ -50,6 +51,9 @@ impl Caveat {
                 (true, true) => format!("avoided: {reason}"),
                 (true, false) => "library bugs avoided by node.workarounds".to_owned(),
                 (false, true) => format!("not tested, because {reason}"),
+                (false, false) if reason == Contract::SUPPLIED_BY_KIT => {
+                    "not tested (supplied by squall-kit)".to_owned()
+                }
                 (false, false) => "not tested (unsupported)".to_owned(),
             };
             lists.entry(label).or_default().insert(item);

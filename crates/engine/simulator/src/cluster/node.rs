@@ -32,9 +32,10 @@ use std::ops::ControlFlow;
 use squall_environment::{Disk, RngStream, StreamKey};
 use squall_history::OpId;
 use squall_system::options::SECOND;
+use squall_system::server_contract::Replacement;
 use squall_system::{
-    ConfigOverrides, Effect, Input, Nanos, NodeId, NodeStatus, RaftEvent, RaftEventKind,
-    Replacement, Request, RequestId, Role, Timer,
+    ConfigOverrides, Effect, Input, Nanos, NodeId, NodeStatus, RaftEvent, RaftEventKind, Request,
+    RequestId, Role, Timer,
 };
 use squall_trace::{Event, EventKind, FaultId};
 
@@ -245,7 +246,7 @@ impl SimNode {
     fn end_turn(&mut self, world: &mut World<'_>) {
         world.end_turn(self.cause);
         self.storage.notice_errors(world.now());
-        if world.contract().has_page_cache {
+        if world.contract().server.has_page_cache {
             self.storage.record_reads(world, self.incarnation);
             self.storage.judge_forbidden_lines(world, self.cause);
             self.judge_thread_panics(world);
@@ -663,7 +664,7 @@ impl SimNode {
     fn record_raft_event(&mut self, world: &mut World<'_>, raft_event: RaftEvent) {
         // A black box may report members without a node, which its host has numbered.
         let mut bounds = world.bounds();
-        if matches!(raft_event, RaftEvent::Conf { .. }) && world.contract().is_black_box {
+        if matches!(raft_event, RaftEvent::Conf { .. }) && world.contract().server.is_black_box {
             bounds.nodes = squall_system::NodeSet::MAX;
         }
         if self.enforce(world, bounds.raft_event(&raft_event)).is_break() {

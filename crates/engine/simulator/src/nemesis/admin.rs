@@ -11,10 +11,9 @@ use std::collections::{BTreeMap, VecDeque};
 use squall_checker::liveness::Liveness;
 use squall_history::OpId;
 use squall_scenario::{JoinAs, MemberChangeKind, Membership, Reconfigure, Transfer};
-use squall_system::{
-    AdminRequest, ConfChange, Nanos, NodeId, NodeSet, Refusal, Replacement, Reply, Request,
-};
-use squall_trace::{Event, EventKind, FaultDetail, FaultId, HealthCheck, HealthResult, Violation};
+use squall_system::server_contract::Replacement;
+use squall_system::{AdminRequest, ConfChange, Nanos, NodeId, NodeSet, Refusal, Reply, Request};
+use squall_trace::{Event, EventKind, FaultDetail, HealthCheck, HealthResult, Violation};
 
 use super::{Inject, Injection, Injector, StartResult, members};
 use crate::cluster::NodeLifecycle;
@@ -342,7 +341,7 @@ impl Injector<'_, '_> {
             // A learner has no vote to be uncertain about, but only a response shows that a black
             // box has added it. Some servers allow only one.
             (ConfChange::AddLearner(_), _) => {
-                self.world.contract().is_black_box
+                self.world.contract().server.is_black_box
                     && !op.has_succeeded
                     && membership.learners.is_empty()
                     && !checker.has_forced_membership()

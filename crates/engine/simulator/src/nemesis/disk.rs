@@ -20,8 +20,9 @@ use squall_environment::{DiskFaultRates, DiskFaultSpec, RngStream};
 use squall_scenario::{
     CrashMode, DataLoss, Disk, DiskFaultKind, DiskFaultOptions, Fault, FaultTarget, Plan,
 };
-use squall_system::{FileTree, Nanos, NodeId, NodeSet, Replacement};
-use squall_trace::{FaultDetail, FaultId};
+use squall_system::server_contract::Replacement;
+use squall_system::{FileTree, Nanos, NodeId, NodeSet};
+use squall_trace::FaultDetail;
 
 use super::{Inject, Injection, Injector, StartResult};
 use crate::cluster::{Damage, NodeLifecycle};
@@ -136,7 +137,7 @@ impl Injector<'_, '_> {
             DiskFaultKind::BitRot => {
                 self.cluster[id].disk_mut().flip_bits(stream, fault.count, files);
                 self.cluster[id].record_disk_faults(self.world, number);
-                if self.world.contract().has_page_cache {
+                if self.world.contract().server.has_page_cache {
                     let damage =
                         Damage { fault: number, incarnation: self.cluster[id].incarnation };
                     self.cluster[id].storage.add_damage(damage);

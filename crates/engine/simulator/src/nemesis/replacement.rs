@@ -4,8 +4,9 @@
 //! Unlike those of a fault, they have no deadline: the cluster has not recovered until they succeed.
 
 use squall_checker::liveness::Liveness;
-use squall_system::{ConfChange, ConfigOverrides, Nanos, NodeId, NodeSet, Replacement};
-use squall_trace::{AppliedExemption, Event, Exemption, NO_FAULT, Violation};
+use squall_system::server_contract::Replacement;
+use squall_system::{ConfChange, ConfigOverrides, Nanos, NodeId, NodeSet};
+use squall_trace::{AppliedExemption, Event, Exemption, Violation};
 
 use super::Injector;
 use super::admin::Origin;
@@ -17,7 +18,7 @@ impl Injector<'_, '_> {
     /// Decides what becomes of a server whose disk has just been wiped.
     pub(super) fn plan_replacement(&mut self, id: NodeId) {
         let is_voter = self.world.checker().membership().voters.contains(id);
-        match self.world.contract().replace {
+        match self.world.contract().server.replace {
             None => self.keep_down(id, "its description has no `replace`"),
             Some(_) if !is_voter => self.keep_down(id, "it is not known to be a voter"),
             Some(_) if !self.is_dispensable(id) => self.keep_down(id, "no quorum is left"),

@@ -111,6 +111,13 @@ impl<'a> EffectivePlan<'a> {
             effective.record_unsupported(key, UNSUPPORTED_SETTING);
         }
 
+        // A pass says nothing about the code that the kit stands in for.
+        if contract.uses_kit {
+            for part in ["log", "store", "replies"] {
+                effective.record_unsupported(part, Contract::SUPPLIED_BY_KIT);
+            }
+        }
+
         for (index, planned) in plan.faults.iter().enumerate() {
             match fault_support(planned, &contract) {
                 FaultSupport::Full => effective.drop_unsupported_changes(index),
@@ -191,8 +198,8 @@ impl<'a> EffectivePlan<'a> {
         }
 
         // A node's status shows its progress, but a black box has only its events.
-        let hides_progress =
-            self.contract.is_black_box && !self.contract.raft_events.contains_all(APPLY_EVENTS);
+        let hides_progress = self.contract.server.is_black_box
+            && !self.contract.raft_events.contains_all(APPLY_EVENTS);
         let obstacle = if hides_progress {
             Some(APPLY)
         } else if !can_write(&self.plan.scenario) {

@@ -8,9 +8,9 @@ use squall_scenario::parse::quantity::parse_duration;
 use squall_scenario::{Diagnostic, Diagnostics, TierName};
 use squall_subprocess::raft_event_name;
 use squall_system::options::{OptionKind, Options as _};
+use squall_system::server_contract::Replacement;
 use squall_system::{
-    Capabilities, Nanos, OptionSpec, PortableSettings, RaftEventKinds, Replacement, Role,
-    SystemOptions as _,
+    Capabilities, Nanos, OptionSpec, PortableSettings, RaftEventKinds, Role, SystemOptions as _,
 };
 use toml::de::DeTable;
 

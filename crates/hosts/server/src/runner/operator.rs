@@ -832,7 +832,7 @@ impl Operator<Packet> for OperatorMachine {
             Job::Compare(nodes) => {
                 self.cancel(|purpose| matches!(purpose, Purpose::Digest(_)));
                 self.comparison = None;
-                if !self.deployment.config.contract.digest {
+                if !self.deployment.config.contract.server.digest {
                     return false;
                 }
                 let Some(first) = nodes.iter().next() else { return false };

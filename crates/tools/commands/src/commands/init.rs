@@ -37,8 +37,8 @@ use workflow::Revision;
 
 /// The opening question of interactive `squall init`, which offers six numbered choices.
 const FIRST_PROMPT: &str = "What do you want to test?\n  1  Squall's built-in Raft node\n  2  your own Raft \
-     implementation, in Rust\n  3  your service on raft-rs, etcd-io/raft, openraft or hashicorp/raft\n  \
-     4  an example application on such a library, in process\n  5  another server binary\n  6  an example \
+     library in Rust, with Squall's log, store and replies\n  3  your service on raft-rs, etcd-io/raft, openraft or hashicorp/raft\n  \
+     4  an example application on such a library, in process\n  5  any server binary, with its own storage and replies\n  6  an example \
      Raft in Python, as a model for any language";
 
 /// Arguments of `squall init`.
@@ -57,7 +57,7 @@ pub(crate) struct InitArgs {
     #[arg(long, value_name = "LIBRARY")]
     in_process: Option<InProcessLibrary>,
     /// Also create a crate with this name, containing an adapter template for your Raft library and
-    /// a test.
+    /// a test. It uses Squall's log, store and replies; to test your own, use --server.
     #[arg(long, value_name = "NAME", value_parser = parse_crate_name)]
     system: Option<String>,
     /// Also create a textbook Raft in Python, as a model for any language. It runs both as a
@@ -324,7 +324,10 @@ fn next_steps(template: Template<'_>, directory: &Path, squall: Option<&str>) ->
 
     match template {
         Template::Adapter(_) => format!(
-            "    next  {here}cargo test\n          then follow the numbered comments in \
+            "    note  Whose storage and replies do you want to test? This adapter takes its\n          \
+             log, store and replies from squall-kit. If you have your own, test\n          \
+             your binary with `squall init --server` instead.\n    \
+             next  {here}cargo test\n          then follow the numbered comments in \
              src/lib.rs\n"
         ),
         Template::Openraft | Template::RaftRs => {

@@ -255,7 +255,7 @@ pub(crate) fn shrink_and_save(
         failure.select(target, &traces::read_events(source, context)?)?;
     }
 
-    let is_expensive = failure.sut.contract(&failure.plan.scenario).is_expensive;
+    let is_expensive = failure.sut.contract(&failure.plan.scenario).server.is_expensive;
     let search_limits = limits.for_system(is_expensive);
 
     // Only a file can be replaced by a better case later.

@@ -1,0 +1,69 @@
+//! The part of a contract that only server binaries have.
+//!
+//! **This module is internal to Squall**, and may change in any release. Its values come from a
+//! server's description and trial, so an adapter never sets them.
+
+use crate::{Nanos, NodeSet, OpKinds, Refusal};
+
+/// The properties of a server binary that affect how the engine runs and judges it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ServerContract {
+    /// Whether the system may be stuck until NTP has corrected a clock that is behind the others.
+    pub needs_synchronized_clocks: bool,
+    /// Whether requests and runs take much real time. Clients then retry less often, and the shrinker
+    /// tries fewer and shorter runs.
+    pub is_expensive: bool,
+    /// Whether the nodes can only be observed from the outside, as a server binary can.
+    ///
+    /// The simulator can't read such a node's messages, or ask it for its log and its progress. The
+    /// node may still report roles and Raft events, but an observer that was added to it can miss
+    /// things, such as the work of a recovery tool. So the cluster's progress is judged by what its
+    /// clients see, and its members are those that the simulator has requested.
+    pub is_black_box: bool,
+    /// Whether nodes read their files through a page cache. Bit rot then only counts from the moment
+    /// at which a restarted node reads the damaged bytes.
+    pub has_page_cache: bool,
+    /// Whether the cluster adds the nodes that it discovers, without being asked. It may then also
+    /// undo a removal.
+    pub auto_join: bool,
+    /// The way in which a server's operator replaces a voter that has lost its disk, if there is one.
+    pub replace: Option<Replacement>,
+    /// Whether a server's operator can ask each replica for a digest of its state.
+    pub digest: bool,
+    /// The nodes of the tier that serves a server's clients, or `None` if the voters do.
+    pub serves_clients: Option<NodeSet>,
+    /// The time that a server's operator may need to form the cluster without faults, in nanoseconds.
+    pub time_to_form: Nanos,
+    /// The kinds of operation that every serving node performs in a cluster without faults, or `None`
+    /// if they are unknown.
+    pub common_operations: Option<OpKinds>,
+    /// The refusal with which a healthy node answers a read that only the leader serves, or `None` if
+    /// that is unknown.
+    pub follower_refusal: Option<Refusal>,
+}
+
+impl ServerContract {
+    /// The properties of a system that is not a server.
+    pub const NONE: ServerContract = ServerContract {
+        needs_synchronized_clocks: false,
+        is_expensive: false,
+        is_black_box: false,
+        has_page_cache: false,
+        auto_join: false,
+        replace: None,
+        digest: false,
+        serves_clients: None,
+        time_to_form: 0,
+        common_operations: None,
+        follower_refusal: None,
+    };
+}
+
+/// The way in which a server's operator replaces a voter that has lost its disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Replacement {
+    /// The member is removed, and its empty machine is added as a new one.
+    Rejoin,
+    /// The node starts on the empty disk, and stays a member.
+    Restart,
+}
