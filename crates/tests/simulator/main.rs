@@ -35,6 +35,7 @@ mod settings;
 mod shrink;
 mod swarm;
 mod tested;
+mod timers;
 
 /// Multiplies the size of a randomized test by `SQUALL_TEST_SCALE`, which defaults to 1.
 #[expect(clippy::disallowed_methods, reason = "the variable is read outside the simulation")]

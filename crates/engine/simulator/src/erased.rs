@@ -14,7 +14,7 @@ use std::rc::Rc;
 
 use squall_system::{
     BootContext, ConfigOverrides, DecodeError, Effect, Effects, EntryFingerprint, Halt, Input,
-    MemoryUsage, MessageSummary, Nanos, NodeId, NodeSet, NodeStatus, SharedFiles, System,
+    MemoryUsage, MessageSummary, Nanos, NodeId, NodeSet, NodeStatus, SharedFiles, System, Timer,
 };
 
 use crate::operator::{Job, Moment, Obstacle, Operator, OperatorTurn};
@@ -54,6 +54,9 @@ pub(crate) trait EffectQueue: Any {
     fn len(&self) -> usize;
     fn clear(&self);
     fn set_batch_in_flight(&self, is_in_flight: bool);
+
+    /// Returns whether a queued effect cancels or replaces `timer`.
+    fn withdraws(&self, timer: Timer) -> bool;
 
     fn is_empty(&self) -> bool {
         self.len() == 0
@@ -210,6 +213,10 @@ impl<S: System + 'static> EffectQueue for TypedQueue<S> {
 
     fn set_batch_in_flight(&self, is_in_flight: bool) {
         self.0.set_batch_in_flight(is_in_flight);
+    }
+
+    fn withdraws(&self, timer: Timer) -> bool {
+        self.0.withdraws(timer)
     }
 }
 

@@ -153,8 +153,8 @@ pub enum Effect<M> {
         /// If true, the timer fires repeatedly at this interval, which must be at least 1 µs.
         periodic: bool,
     },
-    /// Cancels a timer. Does nothing if the timer is not running. If it has fired while the node was
-    /// busy, its input is still delivered, as it is for a timer that is replaced.
+    /// Cancels a timer. Does nothing if the timer is not running. Like replacing the timer, this also
+    /// withdraws a firing that the node has not handled yet.
     CancelTimer {
         /// The timer's name.
         timer: Timer,

@@ -268,6 +268,19 @@ impl<M> Effects<M> {
         self.shared.pending.borrow().len()
     }
 
+    /// Returns whether a queued effect cancels or replaces `timer`. A host then no longer delivers an
+    /// earlier firing of it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn withdraws(&self, timer: Timer) -> bool {
+        self.shared.pending.borrow().iter().any(|effect| match effect {
+            Effect::SetTimer { timer: name, .. } | Effect::CancelTimer { timer: name } => {
+                *name == timer
+            }
+            _ => false,
+        })
+    }
+
     /// Returns whether the queue is empty.
     #[must_use]
     pub fn is_empty(&self) -> bool {

@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, VecDeque};
 
 use squall_environment::RngStream;
 use squall_history::OpId;
-use squall_system::Input;
+use squall_system::{Input, Timer};
 
 use crate::erased::Message;
 use crate::world::{Arrival, Receipt, World};
@@ -69,6 +69,12 @@ impl Mailbox {
     #[inline]
     pub(super) fn pop(&mut self) -> Option<QueuedInput> {
         self.inputs.pop_front()
+    }
+
+    /// Removes the firings of a `timer` that the node has cancelled or replaced.
+    pub(super) fn withdraw(&mut self, timer: Timer) {
+        self.inputs.retain(|queued| !matches!(queued.input, Input::Timer(fired) if fired == timer));
+        self.backlog = self.backlog.min(self.inputs.len());
     }
 
     pub(super) fn clear(&mut self) {

@@ -80,14 +80,6 @@ pub(crate) struct OpenRequest {
     is_write: bool,
 }
 
-/// The timer inputs of a batch, which determine the timer event that the trace shows for it.
-struct BatchTimers {
-    /// Whether the batch has no other inputs.
-    only_timers: bool,
-    /// The last timer in the batch, with its cause.
-    last_timer: Option<(Timer, u64)>,
-}
-
 /// The lifecycle state of a node.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum NodeLifecycle {
@@ -453,7 +445,7 @@ impl SimNode {
     fn drain_mailbox(&mut self, world: &mut World<'_>, is_gradual: bool) {
         // Set aside the inputs that belong to a later batch.
         let postponed = self.batch_limit(is_gradual).map(|limit| self.mailbox.postpone(limit));
-        let BatchTimers { only_timers, last_timer } = self.accept_batch(world);
+        let only_timers = self.accept_batch(world);
         if postponed.is_none() {
             self.timers.mailbox_drained();
         }
@@ -462,8 +454,16 @@ impl SimNode {
         let now = self.clock.read(world.now());
         let system = self.system.running();
         world.begin_turn(self.id);
+        let mut last_timer = None;
         let result = world.call_node(self.id, || {
             while let Some(QueuedInput { input, cause, .. }) = self.mailbox.pop() {
+                // An earlier input of this batch may have made the node replace the timer.
+                if let Input::Timer(timer) = input {
+                    if self.effects.withdraws(timer) {
+                        continue;
+                    }
+                    last_timer = Some((timer, cause));
+                }
                 self.cause = cause;
                 system.handle(now, input);
             }
@@ -492,14 +492,13 @@ impl SimNode {
     }
 
     /// Takes note of the requests and disk failures in the mailbox, which the node is about to
-    /// receive, and returns a summary of the timers among its inputs.
+    /// receive, and returns whether all of its inputs are timers.
     #[inline]
-    fn accept_batch(&mut self, world: &mut World<'_>) -> BatchTimers {
-        let mut timers = BatchTimers { only_timers: true, last_timer: None };
+    fn accept_batch(&mut self, world: &mut World<'_>) -> bool {
+        let mut only_timers = true;
         for QueuedInput { input, cause, .. } in self.mailbox.iter() {
-            timers.only_timers &= matches!(input, Input::Timer(_));
+            only_timers &= matches!(input, Input::Timer(_));
             match input {
-                Input::Timer(timer) => timers.last_timer = Some((*timer, *cause)),
                 Input::Request { id, request } => {
                     let op = OpId::from_request_id(*id);
                     world.record(*cause, EventKind::Request { node: self.id, id: op });
@@ -517,7 +516,7 @@ impl SimNode {
                 _ => {}
             }
         }
-        timers
+        only_timers
     }
 
     /// Performs effects in order until one blocks. Returns `true` if the queue was drained.
@@ -620,7 +619,10 @@ impl SimNode {
                 self.set_timer(world, timer, after, periodic);
             }
             Effect::StorageCall { method, stage } => return self.record_call(world, method, stage),
-            Effect::CancelTimer { timer } => self.timers.cancel(timer),
+            Effect::CancelTimer { timer } => {
+                self.timers.cancel(timer);
+                self.mailbox.withdraw(timer);
+            }
             Effect::Submit { token, effects } => self.submit(world, token, effects),
             Effect::Halt(halt) => {
                 self.halt(world, halt);
@@ -687,6 +689,7 @@ impl SimNode {
     }
 
     fn set_timer(&mut self, world: &mut World<'_>, timer: Timer, after: Nanos, is_periodic: bool) {
+        self.mailbox.withdraw(timer);
         let generation = self.timers.set(timer, is_periodic.then_some(after));
         let after = self.clock.to_virtual(after);
         self.schedule(world, after, ScheduledNodeEvent::Timer { generation });

@@ -216,7 +216,9 @@ impl Driver {
 
         let at = Instant::now();
         while let Some(timer) = self.timers.pop_expired(at) {
-            self.deliver(Input::Timer(timer));
+            if !self.effects.withdraws(timer) {
+                self.deliver(Input::Timer(timer));
+            }
         }
         if at >= self.next_refresh {
             self.next_refresh = at + self.refresh_interval();
