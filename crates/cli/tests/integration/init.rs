@@ -106,6 +106,37 @@ fn workflow_comments_with_reproduce_commands() {
 
     tmp.write("sweep.txt", "  squall run $(touch evil)\n  squall run a `b`\nEND\n");
     assert_eq!(comment_commands(&tmp, &workflow), [""; 0]);
+
+    let command = "squall run swarm --seed 8 --set disk.survive=100% --sut server:c++/a@b.toml";
+    tmp.write("sweep.txt", format!("    {command}\n"));
+    assert_eq!(comment_commands(&tmp, &workflow), [command]);
+}
+
+#[test]
+fn workflow_of_a_subdirectory_is_at_the_root_and_runs_there() {
+    let tmp = TestDir::empty("init-subdirectory");
+    let address = repository(&tmp);
+    let result = tmp.run(&["init", "--system=sim", "origin/tools/sim", "--squall", &address]);
+    assert_eq!(result.code, 0, "{result:?}");
+    assert!(!tmp.path("origin/tools/sim/.github").exists(), "{result:?}");
+
+    let text =
+        fs::read_to_string(tmp.path("origin/.github/workflows/squall-tools-sim.yml")).unwrap();
+    let job = &YamlLoader::load_from_str(&text).unwrap()[0]["jobs"]["sweep"];
+    assert_eq!(job["defaults"]["run"]["working-directory"].as_str(), Some("tools/sim"));
+    for path in [
+        "hashFiles('tools/sim/Cargo.lock', 'tools/sim/Cargo.toml')",
+        "hashFiles('tools/sim/traces/**')",
+        " tools/sim/target\n",
+        "path: tools/sim/.squall\n",
+    ] {
+        assert!(text.contains(path), "{path}: {text}");
+    }
+
+    // With local paths, the job would fail, so it stays out of the user's CI.
+    let local = tmp.run(&["init", "--system=local", "origin/local", "--squall", CHECKOUT]);
+    assert!(local.stdout.contains("GitHub ignores"), "{local:?}");
+    assert_eq!(fs::read_dir(tmp.path("origin/.github/workflows")).unwrap().count(), 1);
 }
 
 /// Runs `squall init` with `flags` and a repository, and returns the workflow.

@@ -14,6 +14,7 @@
 mod cargo;
 mod header;
 mod known_failures;
+mod location;
 mod observe;
 mod project;
 mod workflow;
@@ -31,6 +32,7 @@ use crate::exit;
 use crate::printing::output::{self, CommandError};
 use crate::printing::{format, invocation};
 use header::Syntax;
+use location::Location;
 use observe::Library;
 use project::{Files, Part, Project};
 use workflow::Revision;
@@ -215,6 +217,8 @@ pub(crate) fn init(args: InitArgs, context: &Context) -> Result<u8, CommandError
 
     let mut parts =
         template_files(template, directory, squall, context.systems.declared_options())?;
+    let location = Location::of(directory, squall.is_some_and(workflow::is_url));
+    location.place_workflow(&mut parts);
     let mut project = Project::new(directory, upgrade_command(template), context.color);
     let is_set_up = project.is_set_up(&parts);
     if is_set_up {
@@ -222,7 +226,7 @@ pub(crate) fn init(args: InitArgs, context: &Context) -> Result<u8, CommandError
         // workflow needs, because a user who wants one later passes `--squall`.
         parts.retain(|part| match part {
             Part::Starter { path, .. } => {
-                let is_for_ci = [WORKFLOW, KNOWN_FAILURES].contains(&&**path);
+                let is_for_ci = *path == location.workflow() || path == KNOWN_FAILURES;
                 squall.is_some() && is_for_ci && !project.has(path)
             }
             Part::Generated { .. } | Part::KnownFailures { .. } => true,
@@ -237,7 +241,8 @@ pub(crate) fn init(args: InitArgs, context: &Context) -> Result<u8, CommandError
     format_rust(directory, &parts);
     project.ignore(&ignored_paths(template))?;
 
-    let mut text = project.into_report();
+    location.report_ignored_workflow(&mut project);
+    let mut text = project.into_report(&location.workflow());
     if !is_set_up {
         text.push_str(&next_steps(template, directory, squall));
         text.extend(ci_hint(template, squall));

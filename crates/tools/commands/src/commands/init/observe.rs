@@ -11,11 +11,12 @@ use std::path::{Path, PathBuf};
 use clap::ValueEnum;
 
 use super::cargo::{Manifest, Version};
+use super::location::Location;
 use super::project::{Part, Project, shown_path};
 use super::workflow::{self, Revision};
 use super::{
-    DESCRIPTION, IGNORED, KNOWN_FAILURES, WORKFLOW, WORKFLOW_HINT, change_to,
-    description_schema_file, library_name,
+    DESCRIPTION, IGNORED, KNOWN_FAILURES, WORKFLOW_HINT, change_to, description_schema_file,
+    library_name,
 };
 use crate::printing::format;
 use crate::printing::output::{Color, CommandError};
@@ -92,6 +93,8 @@ pub(super) fn set_up(
         parts.push(workflow::for_server(&Revision::head_of(url)?, description, &observer.build));
     }
     parts.extend(workflow::container_files(root, squall.is_some()));
+    let location = Location::of(root, squall.is_some());
+    location.place_workflow(&mut parts);
 
     let mut project = Project::new(root, upgrade_command(library, &observer.member), color);
     let is_set_up = project.is_set_up(&parts);
@@ -110,16 +113,8 @@ pub(super) fn set_up(
         );
     }
 
-    let is_below_repository = observer.root.ancestors().skip(1).any(is_repository);
-    if squall.is_some() && is_below_repository && !is_repository(&observer.root) {
-        let note = format!(
-            "GitHub only runs {WORKFLOW} at the root of the repository, so move it there and set \
-             its `working-directory`"
-        );
-        project.report_text("note", &note);
-    }
-
-    let mut text = project.into_report();
+    location.report_ignored_workflow(&mut project);
+    let mut text = project.into_report(&location.workflow());
     if !is_set_up {
         text += &next_steps(library, observer.first_step, root, description);
         if squall.is_none() {
@@ -330,10 +325,6 @@ fn description_name(root: &Path) -> &'static str {
     let table: toml::Table = toml::from_str(&text).unwrap_or_default();
     let is_description = table.contains_key("command") && table.contains_key("election-timeout");
     if is_description { DESCRIPTION } else { OTHER_DESCRIPTION }
-}
-
-fn is_repository(directory: &Path) -> bool {
-    directory.join(".git").exists()
 }
 
 /// Returns a canonical path relative to the current directory, if one of them contains the other.

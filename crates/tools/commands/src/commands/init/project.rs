@@ -9,7 +9,7 @@ use std::path::Path;
 
 use super::header::{self, Header, Syntax};
 use super::known_failures::{self, Edited};
-use super::{GO_SDK, KNOWN_FAILURES, KNOWN_FAILURES_TEMPLATE, WORKFLOW};
+use super::{GO_SDK, KNOWN_FAILURES, KNOWN_FAILURES_TEMPLATE};
 use crate::printing::format;
 use crate::printing::output::{self, Color, CommandError, Style};
 use crate::storage::saved_runs;
@@ -309,16 +309,16 @@ impl<'a> Project<'a> {
         self.report += &format!("{label:>8}  {}\n", format::wrap_after_label(text));
     }
 
-    /// Returns the text to print.
-    pub(super) fn into_report(mut self) -> String {
+    /// Returns the text to print. `workflow` is the path at which the project has its workflow, if any.
+    pub(super) fn into_report(mut self, workflow: &str) -> String {
         if self.report.is_empty() {
             self.report_text("note", "the generated files are up to date");
         }
 
         // The workflow is the user's, but the new files may not work with the Squall that it installs.
-        let is_pinned = self.read(WORKFLOW).is_some_and(|text| text.contains("SQUALL_REV"));
+        let is_pinned = self.read(workflow).is_some_and(|text| text.contains("SQUALL_REV"));
         if self.has_upgraded && is_pinned {
-            let workflow = shown_path(self.root, WORKFLOW);
+            let workflow = shown_path(self.root, workflow);
             let note =
                 format!("make sure that SQUALL_REV in {workflow} names the new revision too");
             self.report_text("note", &note);

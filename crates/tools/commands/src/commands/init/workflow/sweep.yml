@@ -53,7 +53,7 @@ jobs:
           {
             echo 'commands<<END'
             # The output is untrusted, so a command may have quotes, but no other shell syntax.
-            sed -nE "s/^ +(PRINTED run [A-Za-z0-9 '._/=,:-]+)\$/\1/p" sweep.txt
+            sed -nE "s/^ +(PRINTED run [A-Za-z0-9 '._/=,:%+@-]+)\$/\1/p" sweep.txt
             echo 'END'
           } >> "$GITHUB_OUTPUT"
 
