@@ -238,7 +238,7 @@ fn scenarios(context: &Context) -> String {
             };
         row(&lookup::stem(file), &about)
     });
-    sections.push(("In this directory", local_rows.collect()));
+    sections.insert(0, ("In this directory", local_rows.collect()));
 
     sections.retain(|(_, rows)| !rows.is_empty());
     sections.iter().map(|(title, rows)| format!("{title}:\n{rows}")).collect::<Vec<_>>().join("\n")
