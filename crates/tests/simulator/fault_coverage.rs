@@ -33,7 +33,7 @@ fn fired<'a>(plan: &'a Plan, event: &EventKind) -> Option<&'a Fault> {
     else {
         return None;
     };
-    let fault = &plan.faults.get((*fault as usize).checked_sub(1)?)?.fault;
+    let fault = &plan.faults.iter().find(|planned| planned.event_id() == *fault)?.fault;
     // A crash that waits for an effect can start without ever firing.
     let is_crash = matches!(fault, Fault::Crash(_) | Fault::CrashLoop(_) | Fault::Restart(_));
     (is_crash == matches!(event, EventKind::Crash { .. }) || is_graceful(fault)).then_some(fault)

@@ -11,6 +11,7 @@ mod contract;
 mod custom_system;
 mod disks;
 mod fault_coverage;
+mod fault_ids;
 mod faults;
 mod final_keys;
 mod forward;

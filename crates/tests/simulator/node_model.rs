@@ -14,7 +14,7 @@ use squall_system::{
     BootContext, ConfigOverrides, Contract, DiskFault, EntryFingerprint, Halt, MessageSummary,
     Nanos, NodeId, NodeSet, NodeStatus, RaftEvent, System,
 };
-use squall_trace::{Event, EventKind, FaultKind, Phase};
+use squall_trace::{Event, EventKind, FaultId, FaultKind, NO_FAULT, Phase};
 
 type Message = <RaftNode as System>::Message;
 type Effects = squall_system::Effects<Message>;
@@ -238,11 +238,13 @@ fn snapshot_clears_pending_conf_change() {
 }
 
 /// Panics if the faults that `table` displays contradict the `event` that it has just observed.
-fn check_displayed_faults(table: &StateTable, event: &Event, started: &BTreeMap<u32, Event>) {
+fn check_displayed_faults(table: &StateTable, event: &Event, started: &BTreeMap<FaultId, Event>) {
     let is_up = |node| table.node(node).is_some_and(|state| state.up);
     match &event.kind {
         EventKind::Crash { fault: Some(fault), node, .. }
-        | EventKind::DiskFault { fault: fault @ 1.., node, what: DiskFault::Wipe, .. } => {
+        | EventKind::DiskFault { fault, node, what: DiskFault::Wipe, .. }
+            if *fault != NO_FAULT =>
+        {
             assert!(table.faults().any(|active| active == *fault) && !is_up(*node), "{event:?}");
         }
         EventKind::Start { node, .. } => {

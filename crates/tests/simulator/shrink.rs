@@ -3,7 +3,7 @@
 
 use squall_scenario::{Plan, Scenario, Trigger, parse_scenario};
 use squall_simulator::shrink::{DEFAULT_MAX_EVENTS, ShrinkResult, shrink};
-use squall_trace::{Event, EventKind, Signature, Verdict};
+use squall_trace::{Event, EventKind, NO_FAULT, Signature, Verdict};
 
 /// Returns the built-in `swarm` scenario with the given bug injected.
 fn swarm(bug: &str) -> Scenario {
@@ -152,7 +152,9 @@ fn first_attempt_removes_the_faults_that_began_after_the_violation() {
     let mut started = 0;
     let plan = squall_simulator::build_plan(&small.best.scenario, small.best.seed);
     squall_bugs::run(&plan, &mut |event| {
-        started += u64::from(matches!(event.kind, EventKind::FaultStart { fault: 1.., .. }));
+        started += u64::from(
+            matches!(event.kind, EventKind::FaultStart { fault, .. } if fault != NO_FAULT),
+        );
     });
     assert_eq!(small.size[1].faults, started);
 }

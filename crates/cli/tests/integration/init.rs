@@ -435,7 +435,7 @@ fn prompts_when_run_in_a_terminal() {
     assert!(tmp.path("oar-raft/src/lib.rs").is_file());
     let result = tmp.run_in_terminal("squall init --system other --squall 1", "");
     assert!(
-        result.code == 0 && !result.stdout.contains("want to test?"),
+        result.code == 0 && !result.stdout.contains("What do you want to test?"),
         "flags should suppress the prompts: {result:?}"
     );
 }

@@ -136,9 +136,9 @@ impl Case {
     ) -> Case {
         // Shrinking can leave a fault that starts just as the fault phase ends. The parser rejects
         // such a fault unless it is optional.
-        let readable = |(position, fault): (u32, &ScriptedFault)| {
+        let readable = |fault: &ScriptedFault| {
             let optional = fault.optional || fault.at >= scenario.limits.duration;
-            ScriptedFault { optional, ..fault.named_after(position) }
+            ScriptedFault { optional, ..fault.clone() }
         };
 
         let mut scenario = Scenario {
@@ -146,7 +146,7 @@ impl Case {
             draws: Vec::new(),
             sample_options: false,
             swarm: Vec::new(),
-            faults: (1..).zip(faults).map(readable).collect(),
+            faults: faults.iter().map(readable).collect(),
             required_coverage: Vec::new(),
             expect,
             ..scenario.clone()

@@ -24,10 +24,10 @@ use squall_system::{
     RequestId, Response, SessionSeq, ValueAlphabet,
 };
 use squall_trace::text::format_bytes;
-use squall_trace::{AppliedExemption, Event, EventKind, Exemption, FaultId, Violation};
+use squall_trace::{AppliedExemption, Event, EventKind, Exemption, Violation};
 
 use crate::plan::contract::OPERATION;
-use crate::plan::initial_voters;
+use crate::plan::{FaultNumber, initial_voters};
 use crate::recorder::conditions::Action;
 use crate::recorder::missed::MissReason;
 use crate::workload::{WorkloadGenerator, has_long_key, large_size, read_of};
@@ -1056,7 +1056,7 @@ impl Client {
     }
 
     /// Restores the client's normal workload if `fault` is the `load` fault that changed it.
-    pub(crate) fn end_override(&mut self, world: &mut World<'_>, fault: FaultId) {
+    pub(crate) fn end_override(&mut self, world: &mut World<'_>, fault: FaultNumber) {
         let Some(load) = self.load_override.take_if(|load| load.fault == fault) else { return };
         // If an `until` condition ended the fault, the client may be asleep until the time limit.
         if world.now() < load.until && self.is_idle() {
@@ -1179,7 +1179,7 @@ impl Timeouts {
 /// A temporary change to a client's behavior, imposed by a `load` fault.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct LoadOverride {
-    pub(crate) fault: FaultId,
+    pub(crate) fault: FaultNumber,
     pub(crate) pace: PacingOverride,
     /// The node that the client tries first for each operation, or `None` to leave the choice to
     /// the client.

@@ -27,14 +27,13 @@ use squall_system::{
     BootContext, ConfigOverrides, Effect, Halt, NodeId, NodeSet, NodeStatus, RaftEvent, StartMode,
 };
 use squall_trace::{
-    AppliedExemption, DiskContents, DropReason, Event, EventKind, Exemption, FaultId, MessageId,
-    NO_FAULT,
+    AppliedExemption, DiskContents, DropReason, Event, EventKind, Exemption, MessageId,
 };
 
 use self::traffic::Activity;
 use crate::erased::{EffectQueue, Instance, Message, Program};
 use crate::operator::Operator;
-use crate::plan::{initial_learners, initial_voters};
+use crate::plan::{FaultNumber, UNPLANNED, initial_learners, initial_voters};
 use crate::world::{Arrival, World};
 
 pub(crate) use crashes::{ArmedCrash, CrashLoopState};
@@ -179,7 +178,7 @@ impl Cluster {
         node.incarnation += 1;
         node.cause = cause;
         if node.disk().has_injected_faults() {
-            node.record_disk_faults(world, NO_FAULT);
+            node.record_disk_faults(world, UNPLANNED);
         }
 
         // Run the node, unless it must stay down, has refused to start or has panicked.
@@ -210,7 +209,7 @@ impl Cluster {
         for node in self.iter_mut().filter(|node| !members.contains(node.id)) {
             let is_stopped = matches!(node.lifecycle, NodeLifecycle::Down | NodeLifecycle::Removed);
             if is_stopped && node.setup.get(ConfigOverrides::MEMBERS_KEY).is_none() {
-                node.destroy(world, NO_FAULT);
+                node.destroy(world, UNPLANNED);
             }
         }
     }
@@ -226,9 +225,9 @@ impl Cluster {
             if node.is_up() {
                 node.crash(world, CrashMode::Kill, None, 0);
             }
-            node.destroy(world, NO_FAULT);
+            node.destroy(world, UNPLANNED);
             node.wipe(false);
-            node.record_disk_faults(world, NO_FAULT);
+            node.record_disk_faults(world, UNPLANNED);
 
             node.down_until = world.now();
             node.awaits_replacement = voters.contains(id);
@@ -519,7 +518,7 @@ impl Cluster {
         world: &mut World<'_>,
         lost: &Arrival,
         reason: DropReason,
-        fault: FaultId,
+        fault: FaultNumber,
     ) {
         let cause = world.drop_message(lost, reason, fault);
         self[lost.message.from].report_delivery(world, lost.message.to, lost.report, false, cause);

@@ -101,11 +101,15 @@ impl Resolver<'_> {
     fn groups(&mut self, groups: &[LinkGroup]) -> Resolved {
         let all = self.all;
         let groups = resolve_roles(groups, all, |role| self.victim(role));
-        let sides: Vec<NodeSet> =
+        let mut sides: Vec<NodeSet> =
             groups.iter().map(|group| group.nodes).filter(|nodes| !nodes.is_empty()).collect();
 
         let mut links = partition::split_into_groups(&sides, all);
         links.extend(groups.iter().flat_map(|group| links_leaving(group, all)));
+
+        // A node in no group is cut off from all others, so the event shows it as a side of its own.
+        let grouped = sides.iter().fold(NodeSet::EMPTY, |nodes, side| nodes.union(*side));
+        sides.extend(all.difference(grouped).iter().map(|node| node_set(&[node])));
         (links, FaultDetail { groups: sides, ..FaultDetail::default() })
     }
 

@@ -118,7 +118,7 @@ pub enum Job {
 /// A `thread-stall` fault that has started. The node reports [`EventKind::ThreadStall`] if it strikes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedThreadStall {
-    /// The fault's position in the plan.
+    /// The fault's ID.
     pub fault: FaultId,
     /// The number of file operations or entries up to and including the one whose thread stalls.
     pub call: u64,

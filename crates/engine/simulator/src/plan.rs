@@ -43,6 +43,7 @@ use squall_scenario::{
     RandomFaultGenerator, Sampler, Scenario, ScriptedFault,
 };
 use squall_system::{Nanos, NodeSet, Op, ValueAlphabet};
+use squall_trace::FaultId;
 
 use crate::workload::WorkloadGenerator;
 
@@ -216,8 +217,20 @@ pub fn planned_operations(
     planned
 }
 
-/// Returns the fault at this 1-based position in the plan.
-pub(crate) fn fault(plan: &Plan, number: u32) -> &ScriptedFault {
+/// The 1-based position of a fault in the plan, by which the simulator refers to it. Users never see
+/// it, because events have the fault's [ID](ScriptedFault::event_id).
+pub(crate) type FaultNumber = u32;
+
+/// The number that stands for a fault that is not in the plan, as when the simulator itself stops a node.
+pub(crate) const UNPLANNED: FaultNumber = 0;
+
+/// Returns the position among `faults` of the one that events call `id`, counting from 0.
+pub(crate) fn index_of(faults: &[ScriptedFault], id: FaultId) -> Option<usize> {
+    faults.iter().position(|fault| fault.event_id() == id)
+}
+
+/// Returns the fault with this `number` in the plan.
+pub(crate) fn fault(plan: &Plan, number: FaultNumber) -> &ScriptedFault {
     &plan.faults[number as usize - 1]
 }
 

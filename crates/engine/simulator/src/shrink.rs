@@ -69,7 +69,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use squall_scenario::{Fault, Limits, Plan, RecoveryBounds, Scenario, ScriptedFault};
 use squall_system::{Digest, Nanos};
-use squall_trace::{CheckId, Circumstance, Event, EventKind, Signature, SystemContract};
+use squall_trace::{CheckId, Circumstance, Event, EventKind, FaultId, Signature, SystemContract};
 
 use crate::RunReport;
 use aim::Strike;
@@ -454,25 +454,20 @@ pub struct ShrinkProgress<'a> {
 struct Timing {
     formed_at: Option<Nanos>,
     /// The start of each fault, by its ID.
-    starts: BTreeMap<String, Nanos>,
+    starts: BTreeMap<FaultId, Nanos>,
 }
 
 impl Timing {
-    fn observe(&mut self, plan: &Plan, event: &Event) {
+    fn observe(&mut self, event: &Event) {
         match event.kind {
             EventKind::Formed {} => _ = self.formed_at.get_or_insert(event.at),
-            EventKind::FaultStart { fault, .. } => {
-                // The simulator's own faults are not in the plan.
-                if let Some(planned) = plan.faults.get((fault as usize).wrapping_sub(1)) {
-                    self.starts.entry(planned.id.clone()).or_insert(event.at);
-                }
-            }
+            EventKind::FaultStart { fault, .. } => _ = self.starts.entry(fault).or_insert(event.at),
             _ => {}
         }
     }
 
     fn start_of(&self, fault: &ScriptedFault) -> Option<Nanos> {
-        self.starts.get(&fault.id).copied()
+        self.starts.get(&fault.event_id()).copied()
     }
 }
 
@@ -564,7 +559,7 @@ impl InitialRuns {
         let mut trace = Vec::new();
         let mut timing = Timing::default();
         let report = run(&plan, &mut |event| {
-            timing.observe(&plan, event);
+            timing.observe(event);
             if let EventKind::Contract { contract } = &event.kind {
                 self.contract = SystemContract::clone(contract);
             }
@@ -768,7 +763,7 @@ impl<'a> Search<'a> {
     fn rerun(&mut self, candidate: ShrinkCandidate) -> Option<Reproduction> {
         let plan = crate::build_plan(&candidate.scenario, candidate.seed);
         let mut timing = Timing::default();
-        let report = self.simulate(&plan, &mut |event| timing.observe(&plan, event));
+        let report = self.simulate(&plan, &mut |event| timing.observe(event));
 
         let found = new_failure(&report)?;
         let is_same = self.best.signature.same_failure().matches(&found);
@@ -909,7 +904,7 @@ impl<'a> Search<'a> {
         // Run the candidate. In a search for a stall, a run that `events_max` has cut off after its
         // fault phase is repeated with the higher limit.
         let mut timing = Timing::default();
-        let mut report = self.simulate(&plan, &mut |event| timing.observe(&plan, event));
+        let mut report = self.simulate(&plan, &mut |event| timing.observe(event));
         let limits = &mut plan.scenario.limits;
         if is_stall(&self.best.signature)
             && (limits.events_max + 1..whole_run_max).contains(&report.events)

@@ -29,14 +29,15 @@ use squall_system::{
 use squall_trace::text::format_time;
 use squall_trace::{
     AppliedExemption, Assessment, DropReason, Event, EventKind, FaultDetail, FaultId, FaultKind,
-    Inconclusive, InconclusiveCause, MessageId, PanicInfo, ReplyKind, SystemContract, Violation,
+    Inconclusive, InconclusiveCause, MessageId, NO_FAULT, PanicInfo, ReplyKind, SystemContract,
+    Violation,
 };
 
 use crate::erased::Message;
 use crate::links::client_endpoint;
 use crate::operator::{OPERATOR, Operator};
 use crate::plan::contract::EffectivePlan;
-use crate::plan::initial_members;
+use crate::plan::{self, FaultNumber, UNPLANNED, initial_members};
 use crate::protocol::Bounds;
 use crate::recorder::Recorder;
 use crate::recorder::assertions::AssertionMonitor;
@@ -84,7 +85,7 @@ const MAX_EVENTS_AFTER_VIOLATION: u64 = 200_000;
 /// A fault whose start has been recorded, but not its end.
 #[derive(Clone, Copy)]
 pub(crate) struct ActiveFault {
-    pub(crate) id: FaultId,
+    pub(crate) id: FaultNumber,
     pub(crate) kind: FaultKind,
     /// The event that started the fault.
     pub(crate) start: u64,
@@ -471,17 +472,23 @@ impl<'a> World<'a> {
         self.recorder.conditions.triggering_event(action)
     }
 
+    /// Returns the ID by which events refer to the fault with this `number`.
+    pub(crate) fn fault_id(&self, number: FaultNumber) -> FaultId {
+        if number == UNPLANNED { NO_FAULT } else { plan::fault(self.plan, number).event_id() }
+    }
+
     /// Records the start of a fault, and returns the event's sequence number.
     pub(crate) fn record_fault_start(
         &mut self,
         cause: u64,
-        fault: FaultId,
+        fault: FaultNumber,
         kind: FaultKind,
         detail: FaultDetail,
     ) -> u64 {
         let nodes = detail.nodes;
         let detail = Box::new(detail);
-        let start = self.record(cause, EventKind::FaultStart { fault, kind, detail });
+        let start =
+            self.record(cause, EventKind::FaultStart { fault: self.fault_id(fault), kind, detail });
         self.active_faults.push(ActiveFault {
             id: fault,
             kind,
@@ -493,17 +500,17 @@ impl<'a> World<'a> {
     }
 
     /// Records the end of a fault, if it is active. Returns the last event recorded, or `cause`.
-    pub(crate) fn record_fault_end(&mut self, cause: u64, fault: FaultId) -> u64 {
+    pub(crate) fn record_fault_end(&mut self, cause: u64, fault: FaultNumber) -> u64 {
         let Some(at) = self.active_faults.iter().position(|active| active.id == fault) else {
             return cause;
         };
         let kind = self.active_faults.remove(at).kind;
-        self.record(cause, EventKind::FaultEnd { fault, kind })
+        self.record(cause, EventKind::FaultEnd { fault: self.fault_id(fault), kind })
     }
 
     /// Records that a fault's time is up or its `until` condition is met. Returns the event's
     /// sequence number.
-    pub(crate) fn expire_fault(&mut self, fault: FaultId) -> u64 {
+    pub(crate) fn expire_fault(&mut self, fault: FaultNumber) -> u64 {
         let is_timeout = self.recorder.conditions.cancel(Action::EndFault(fault)).is_some();
         self.recorder.misses.end(fault, is_timeout);
         self.record_fault_end(self.cause_of(Action::EndFault(fault)), fault)
@@ -728,9 +735,10 @@ impl<'a> World<'a> {
         &mut self,
         lost: &Arrival,
         reason: DropReason,
-        fault: FaultId,
+        fault: FaultNumber,
     ) -> u64 {
         let Arrival { message, kind, name, cause, .. } = *lost;
+        let fault = self.fault_id(fault);
         self.record(cause, EventKind::Drop { message, kind, name, why: reason, fault })
     }
 
@@ -972,13 +980,13 @@ pub(crate) enum ScheduledEvent {
     /// The nemesis retries an administrative request.
     Admin { index: usize },
     /// The disks are backed up for a later `restore` fault.
-    Backup(FaultId),
+    Backup(FaultNumber),
     /// A planned fault starts.
-    FaultStart(FaultId),
+    FaultStart(FaultNumber),
     /// A planned fault ends.
-    FaultEnd(FaultId),
+    FaultEnd(FaultNumber),
     /// A flapping partition toggles.
-    Flap { fault: FaultId },
+    Flap { fault: FaultNumber },
     /// A crashed node restarts.
     Restart { node: NodeId, incarnation: u64 },
     /// A node that was removed from the cluster restarts, provided that another node still

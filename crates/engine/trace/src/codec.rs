@@ -227,9 +227,6 @@ pub(crate) struct Maybe<F>(PhantomData<F>);
 /// Omits a field that has its default value.
 pub(crate) struct NonDefault<F>(PhantomData<F>);
 
-/// Stores an optional fault ID. Fault IDs start at 1, so the run hash represents `None` as 0.
-pub(crate) struct MaybeFault;
-
 /// Stores an optional log index. No log reaches `u64::MAX`, so that represents `None` in the run hash.
 pub(crate) struct ReportedIndex;
 
@@ -257,6 +254,7 @@ pub(crate) type DeclaredFlag = Unhashed<NonDefault<Flag>>;
 pub(crate) type MaybeNode = NonDefault<Node>;
 pub(crate) type MaybePeer = NonDefault<Peer>;
 pub(crate) type NonEmptyNodes = NonDefault<Nodes>;
+pub(crate) type MaybeFault = Maybe<FaultRef>;
 pub(crate) type Fault = NonDefault<FaultRef>;
 pub(crate) type Groups = NonDefault<GroupList>;
 pub(crate) type Links = NonDefault<LinkList>;
@@ -283,30 +281,6 @@ impl<T, F: Codec<T>> Codec<Option<T>> for Maybe<F> {
     fn add_schema(key: &str, about: &str, schema: &mut LineSchema<'_>) {
         F::add_schema(key, about, schema);
         schema.required.retain(|required| required != key);
-    }
-}
-
-impl Codec<Option<FaultId>> for MaybeFault {
-    fn write(value: &Option<FaultId>, key: &str, line: &mut Line) {
-        Fault::write(&value.unwrap_or(0), key, line);
-    }
-
-    fn parse(key: &str, line: &Value) -> Result<Option<FaultId>, String> {
-        let id = Fault::parse(key, line)?;
-        Ok(if id == 0 { None } else { Some(id) })
-    }
-
-    #[inline(always)]
-    fn hash(value: &Option<FaultId>, hash: &mut impl Hasher) {
-        Fault::hash(&value.unwrap_or(0), hash);
-    }
-
-    fn add_subject(value: &Option<FaultId>, subject: &mut EventSubject) {
-        Fault::add_subject(&value.unwrap_or(0), subject);
-    }
-
-    fn add_schema(key: &str, about: &str, schema: &mut LineSchema<'_>) {
-        Fault::add_schema(key, about, schema);
     }
 }
 

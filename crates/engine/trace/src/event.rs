@@ -506,7 +506,7 @@ events! {
         },
         /// Squall injects a planned fault.
         FaultStart "fault.start" {
-            /// The fault ID. `f1` is the first fault in the run's fault schedule.
+            /// The fault's ID in the plan. Absent if Squall has added the fault itself.
             fault: FaultId = Fault,
             /// The fault kind, as written in scenarios.
             kind: FaultKind = Name,
@@ -515,7 +515,7 @@ events! {
         },
         /// A fault ends. A crash ends when its nodes restart.
         FaultEnd "fault.end" {
-            /// The fault ID. `f1` is the first fault in the run's fault schedule.
+            /// The fault's ID in the plan. Absent if Squall has added the fault itself.
             fault: FaultId = Fault,
             /// The fault kind, as written in scenarios.
             kind: FaultKind = Name,

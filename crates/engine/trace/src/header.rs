@@ -11,12 +11,15 @@ use crate::hash::format_hash;
 use crate::json::{ClientText, FLAT, Line, NodeText, read};
 
 /// The trace format version that this build writes.
-pub const TRACE_VERSION: &str = "7.0";
+pub const TRACE_VERSION: &str = "8.0";
 
 /// Returns whether this build reads traces of a format `version`. A higher minor version only adds
 /// to the format, so the reader can keep what it doesn't know.
+///
+/// Version 7 has the same lines, but its events name a fault after its position in the plan. They are
+/// shown as they were recorded, because that run's filters and assertions also used those names.
 pub(crate) fn is_readable_version(version: &str) -> bool {
-    matches!(version.split_once('.'), Some(("7", _)))
+    matches!(version.split_once('.'), Some(("7" | "8", _)))
 }
 
 /// Identifies the binary that wrote a trace.
@@ -55,7 +58,7 @@ pub struct TraceHeader {
     pub clients: u64,
     /// The seed from which all random choices are derived.
     pub seed: u64,
-    /// All planned faults, both scripted and random. The first one has the ID `f1`.
+    /// All planned faults, both scripted and random.
     pub faults: Vec<Value>,
     /// The names and values of the parameters (knobs) that were chosen at random for this seed,
     /// such as fault rates. They are informational only.
@@ -125,7 +128,7 @@ fn possibly_rounded<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error>
 
 #[derive(Serialize, Deserialize, JsonSchema)]
 struct Plan {
-    /// All planned faults, both scripted and random. The first one has the ID `f1`.
+    /// All planned faults, both scripted and random.
     faults: Vec<Value>,
     /// The parameters, such as fault rates, that were chosen at random for this seed.
     knobs: BTreeMap<String, u64>,

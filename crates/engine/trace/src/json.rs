@@ -126,8 +126,8 @@ strings! {
         |id| "n{id}", |text| parse_prefixed_number(text, 'n');
     ClientText(u64): "^c[0-9]+$", "a client like \"c1\"",
         |id| "c{id}", |text| parse_prefixed_number(text, 'c');
-    FaultText(FaultId): "^f[0-9]+$", "a fault like \"f1\"",
-        |id| "f{id}", |text| parse_prefixed_number(text, 'f')?.try_into().ok();
+    FaultText(FaultId): ".", "a fault like \"f1\"",
+        |id| "{id}", |text| (!text.is_empty()).then(|| FaultId::new(text));
     OpText(OpId): "^c[0-9]+\\.[0-9]+$", "an operation ID like \"c2.5\"",
         |id| "{id}", |text| parse_op_id(text);
     MessageText(MessageId): "^n[0-9]+>n[0-9]+#[0-9]+$", "a message ID like \"n1>n3#88\"",

@@ -88,6 +88,7 @@ mod tests {
 
     use super::arbitrary::event;
     use super::{parse_line, write_line};
+    use crate::FaultId;
     use crate::event::{DropReason, Event, EventKind};
     use crate::hash::RunHash;
     use crate::subject::MessageId;
@@ -151,7 +152,7 @@ mod tests {
             kind: MessageKind::Append,
             name: None,
             why: DropReason::Partition,
-            fault: 1,
+            fault: FaultId::numbered(1),
         };
         let leader = RaftEvent::Role { role: Role::Leader, term: 2, leader: 3 };
         let cases = [

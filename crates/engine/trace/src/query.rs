@@ -40,7 +40,7 @@ use squall_system::{EntryKind, MessageKind, MessageName, Named, RaftEvent, RaftT
 use crate::codec::{KindName, KindTable};
 use crate::event::{Event, EventKind};
 use crate::quantity::parse_duration;
-use crate::subject::MessageId;
+use crate::subject::{FaultId, MessageId};
 use crate::text::{format_event_line, format_log_line};
 
 pub use audit::{FilterAudit, RunSize};
@@ -80,7 +80,7 @@ enum Predicate {
     Client(u64),
     Op(OpId),
     Message(MessageId),
-    Fault(u64),
+    Fault(FaultId),
     Kind(String),
     Type(MessageKind),
     Name(String),
@@ -317,9 +317,8 @@ fn parse_predicate(word: &str) -> Result<Predicate, String> {
         "msg" => MessageId::parse(value)
             .map(Predicate::Message)
             .ok_or(expected("a message ID, as in `msg:n1>n3#88`")),
-        "fault" => parse_prefixed_number(value, 'f')
-            .map(Predicate::Fault)
-            .ok_or(expected("a fault ID, as in `fault:f1`")),
+        "fault" if value.is_empty() => Err(expected("a fault ID, as in `fault:f1`")),
+        "fault" => Ok(Predicate::Fault(FaultId::new(value.trim_matches('"')))),
         "k" => parse_kind(value),
         "type" => message_type(value),
         "name" => MessageName::new(&value.replace('"', ""))
@@ -417,7 +416,7 @@ impl Predicate {
                 _ => about().op == Some(*id),
             },
             Predicate::Message(id) => about().message == Some(*id),
-            Predicate::Fault(id) => about().fault.is_some_and(|fault| u64::from(fault) == *id),
+            Predicate::Fault(id) => about().fault == Some(*id),
             Predicate::Kind(family) => is_in_family(kind.name(), family),
             Predicate::Type(kind) => about().message_kind == Some(*kind),
             Predicate::Name(wanted) => match kind {
@@ -548,6 +547,7 @@ mod tests {
     use squall_system::{MessageKind, MessageSummary, RaftEvent, Role};
 
     use super::{KindPrefilter, Query};
+    use crate::FaultId;
     use crate::event::{Event, EventKind};
     use crate::line::arbitrary::event;
     use crate::subject::MessageId;
@@ -612,7 +612,10 @@ mod tests {
         assert!(!matches("op:c2.40", attempt()));
         let leader = RaftEvent::Role { role: Role::Leader, term: 2, leader: 3 };
         assert!(matches("k:raft.role leader", EventKind::Raft { node: 3, raft_event: leader }));
-        let end = || EventKind::FaultEnd { fault: 1, kind: crate::FaultKind::Partition };
+        let end = || EventKind::FaultEnd {
+            fault: FaultId::numbered(1),
+            kind: crate::FaultKind::Partition,
+        };
         assert!(matches("fault:f1 partition", end()));
         assert!(
             !matches("term:>=0", end()),

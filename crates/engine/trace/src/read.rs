@@ -568,7 +568,7 @@ mod tests {
         assert_eq!(recording.footer, Some(footer(&events)));
         let text = String::from_utf8(bytes).expect("traces are UTF-8");
         assert_eq!(text.lines().count(), 1 + 2500 + 2 + 1);
-        assert!(text.starts_with(r#"{"squall":"trace","v":"7.0","run":""#));
+        assert!(text.starts_with(r#"{"squall":"trace","v":"8.0","run":""#));
     }
 
     #[test]
@@ -731,10 +731,10 @@ mod tests {
     #[test]
     fn non_trace_files_get_specific_errors() {
         let bytes = written(&ticks(1));
-        let other = change(&bytes, r#""v":"7.0""#, r#""v":"2.0""#);
+        let other = change(&bytes, r#""v":"8.0""#, r#""v":"2.0""#);
         assert_eq!(
             single_error(&other),
-            "line 1: unsupported trace version 2.0; this build writes version 7.0. Open the trace \
+            "line 1: unsupported trace version 2.0; this build writes version 8.0. Open the trace \
              with the release of Squall that wrote it, or with a later one"
         );
         let cases: [(&[u8], &str); 8] = [

@@ -1,17 +1,78 @@
 //! The IDs by which events refer to faults, messages and other entities.
 
 use std::fmt;
+use std::hash::{Hash, Hasher};
 
 use squall_history::OpId;
 use squall_history::line::{parse_canonical_number, parse_prefixed_number};
-use squall_system::{MessageKind, NodeId};
+use squall_system::{MessageKind, NodeId, hash_name};
 
-/// The ID of a fault: its one-based position in the run's fault schedule, displayed as `f1`, `f2`
-/// and so on.
-pub type FaultId = u32;
+/// The ID of a fault, as its scenario and the run's plan give it: `f2`, or a name such as `add-n6`.
+///
+/// The text is stored inline, so that events can be copied. Shorter IDs sort first, which puts `f2`
+/// before `f10`.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub struct FaultId {
+    len: u8,
+    bytes: [u8; FaultId::MAX_BYTES],
+}
 
 /// The ID that stands for no planned fault, as when the simulator itself stops a node.
-pub const NO_FAULT: FaultId = 0;
+pub const NO_FAULT: FaultId = FaultId { len: 0, bytes: [0; FaultId::MAX_BYTES] };
+
+impl FaultId {
+    const MAX_BYTES: usize = 47;
+
+    /// Creates an ID. The end of a very long one is replaced by its hash, which keeps it unique.
+    #[must_use]
+    pub fn new(text: &str) -> FaultId {
+        if text.len() > FaultId::MAX_BYTES {
+            let start: String = text.chars().take_while(char::is_ascii).take(30).collect();
+            return FaultId::new(&format!("{start}~{:016x}", hash_name(text)));
+        }
+
+        let mut id = FaultId { len: text.len() as u8, ..NO_FAULT };
+        id.bytes[..text.len()].copy_from_slice(text.as_bytes());
+        id
+    }
+
+    /// Creates an ID of the default form, such as `f2`.
+    #[must_use]
+    pub fn numbered(number: u32) -> FaultId {
+        FaultId::new(&format!("f{number}"))
+    }
+
+    /// Returns the ID as text, which is empty for [`NO_FAULT`].
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        str::from_utf8(&self.bytes[..self.len.into()]).expect("the bytes came from a string")
+    }
+}
+
+impl Default for FaultId {
+    fn default() -> Self {
+        NO_FAULT
+    }
+}
+
+impl Hash for FaultId {
+    #[inline]
+    fn hash<H: Hasher>(&self, state: &mut H) {
+        state.write(&self.bytes[..self.len.into()]);
+    }
+}
+
+impl fmt::Display for FaultId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(self.as_str())
+    }
+}
+
+impl fmt::Debug for FaultId {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self.as_str(), f)
+    }
+}
 
 /// Identifies a message by its sender, its receiver and its sequence number on that link.
 ///
@@ -68,4 +129,17 @@ pub struct EventSubject {
     pub term: Option<u64>,
     /// The log index that the event carries.
     pub index: Option<u64>,
+}
+
+#[cfg(test)]
+mod tests {
+    use super::FaultId;
+
+    #[test]
+    fn long_fault_ids_stay_distinct_and_survive_a_trace() {
+        let long = |end| FaultId::new(&format!("{}{end}", "partition-".repeat(9)));
+        assert_ne!(long("é1"), long("é2"));
+        assert_eq!(FaultId::new(long("é1").as_str()), long("é1"));
+        assert!(FaultId::numbered(2) < FaultId::numbered(10));
+    }
 }

@@ -15,7 +15,7 @@ use squall_system::{
 use crate::codec::action_name;
 use crate::event::{CrashKind, DiskContents, DropReason, Event, EventKind, Phase};
 use crate::fault::{FaultDetail, FaultKind, FaultParameter};
-use crate::subject::{EventSubject, FaultId};
+use crate::subject::{EventSubject, FaultId, NO_FAULT};
 
 const SECOND: Nanos = 1_000_000_000;
 
@@ -315,11 +315,19 @@ pub fn active_fault(id: FaultId, kind: FaultKind, detail: &FaultDetail) -> Strin
 
 /// Formats a fault's ID and kind. Faults that aren't part of the plan have no ID.
 fn fault_label(id: FaultId, kind: FaultKind) -> String {
-    if id == 0 { format!("fault ({kind})") } else { format!("fault f{id} ({kind})") }
+    if id == NO_FAULT {
+        format!("fault ({kind})")
+    } else {
+        format!("fault {} ({kind})", escape_controls(id.as_str()))
+    }
 }
 
 fn fault_suffix(fault: FaultId) -> String {
-    if fault == 0 { String::new() } else { format!(" (fault f{fault})") }
+    if fault == NO_FAULT {
+        String::new()
+    } else {
+        format!(" (fault {})", escape_controls(fault.as_str()))
+    }
 }
 
 fn disk_operation(
@@ -759,7 +767,10 @@ mod tests {
     #[test]
     fn unplanned_fault_has_no_id() {
         let end = |fault| describe_event(&EventKind::FaultEnd { fault, kind: FaultKind::Unhealed });
-        assert_eq!([end(0), end(1)], ["fault (unhealed) ends", "fault f1 (unhealed) ends"]);
+        assert_eq!(
+            [end(NO_FAULT), end(FaultId::numbered(1))],
+            ["fault (unhealed) ends", "fault f1 (unhealed) ends"]
+        );
     }
 
     #[test]

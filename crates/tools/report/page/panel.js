@@ -345,7 +345,7 @@ function renderFaults(page) {
   const rows = run.faults.map((fault) => {
     const row = element('tr', undefined, { class: page.relatedFaults.has(fault.id) ? 'related' : 'unrelated' });
     const outcome = fault.isUnused ? ' (armed, but never triggered)' : losses.get(fault.id) ?? '';
-    const text = faultText(run, fault).replace(/fault f\d+ \((.*?)\)/, '$1') + outcome;
+    const text = faultText(run, fault).replace(/fault [^(]+ \((.*?)\)/, '$1') + outcome;
     row.classList.toggle('lossy', losses.has(fault.id));
     const end = fault.end >= 0 ? shortTime(run.time[fault.end]) : '';
     for (const cell of [fault.id, text, shortTime(run.time[fault.begin]), end]) row.append(element('td', cell));

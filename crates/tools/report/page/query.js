@@ -47,7 +47,7 @@ const ID_TERMS = {
   client: [/^c\d+$/, 'a client, as in client:c2'],
   op: [/^c\d+\.\d+$/, 'an operation ID, as in op:c2.4'],
   msg: [/^n\d+>n\d+#\d+$/, 'a message ID, as in msg:n1>n3#88'],
-  fault: [/^f\d+$/, 'a fault ID, as in fault:f1'],
+  fault: [/./, 'a fault ID, as in fault:f1'],
 };
 
 const QUERY_KEYS = [...Object.keys(ID_TERMS), 'k', 'type', 'name', 'role', 'entry', 'term', 'index', 'seq', 't'];
@@ -69,7 +69,7 @@ function parseTerm(run, word) {
     if (key === 'client') return event(({ op }) => op?.split('.')[0] === value);
     if (key === 'op') return event(({ op, ops }) => op === value || Boolean(ops?.includes(value)));
     if (key === 'msg') return event((event) => isMessage(event) && event.msg === value);
-    return event(({ fault }) => fault === value);
+    return event(({ fault }) => fault === value.replaceAll('"', ''));
   }
   const { kinds, types, roles, entries } = run.about.filter;
   const known = (what, names, isMatch = (name) => name === value) => {

@@ -5,7 +5,7 @@ use squall_history::formats::{ImportedHistory, NemesisEvent};
 use squall_history::linearizability::{Counterexample, Linearization};
 use squall_history::operation::UNTIMED_FLAG;
 use squall_system::{Nanos, Output, Value};
-use squall_trace::{Event, EventKind, FaultKind, Violation};
+use squall_trace::{Event, EventKind, FaultId, FaultKind, Violation};
 
 /// Results are cut off after this many bytes, because a read of a set can be megabytes long.
 const MAX_RESULT_BYTES: usize = 512;
@@ -107,7 +107,8 @@ pub(crate) fn history_to_events(
     let mut ordered = Vec::new();
     let mut unordered = Vec::new();
 
-    for (fault, ImportedFault { name, start, end, .. }) in (1..).zip(faults) {
+    for (fault, ImportedFault { name, start, end, .. }) in (1..).map(FaultId::numbered).zip(faults)
+    {
         let kind = FaultKind::named(name).unwrap_or(FaultKind::External);
         let detail = Box::default();
         unordered.push(event(NO_SEQ, *start, EventKind::FaultStart { fault, kind, detail }));

@@ -119,11 +119,9 @@ impl Timeline<'_> {
             EventKind::Invoke { id, .. } => self.span("b", "operation", id.to_string(), event),
             EventKind::Return { id, .. } => self.span("e", "operation", id.to_string(), event),
             EventKind::FaultStart { fault, .. } => {
-                self.span("b", "fault", format!("f{fault}"), event)
+                self.span("b", "fault", fault.to_string(), event)
             }
-            EventKind::FaultEnd { fault, .. } => {
-                self.span("e", "fault", format!("f{fault}"), event)
-            }
+            EventKind::FaultEnd { fault, .. } => self.span("e", "fault", fault.to_string(), event),
             EventKind::Violation { .. } => self.instant(at, GLOBAL_TRACK, &event.kind),
             _ => Ok(()),
         }
@@ -185,7 +183,7 @@ mod tests {
     use serde_json::Value;
     use squall_history::{OpId, Outcome};
     use squall_system::{MessageKind, MessageSummary, Op, Output, RaftEvent, ReadPath, Role};
-    use squall_trace::{Event, EventKind, MessageId};
+    use squall_trace::{Event, EventKind, MessageId, NO_FAULT};
 
     use super::write_perfetto;
 
@@ -216,7 +214,13 @@ mod tests {
             (EventKind::Send { message: message(1), summary, contents: None }, Some(3)),
             (EventKind::Send { message: message(2), summary, contents: None }, Some(3)),
             (
-                EventKind::Drop { message: message(2), kind: append, name: None, why, fault: 0 },
+                EventKind::Drop {
+                    message: message(2),
+                    kind: append,
+                    name: None,
+                    why,
+                    fault: NO_FAULT,
+                },
                 Some(5),
             ),
             (EventKind::Receive { message: message(1), kind: append, name: None }, Some(4)),

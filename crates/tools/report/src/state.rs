@@ -80,7 +80,8 @@ struct Node {
 #[derive(Clone, Debug, Default)]
 pub struct StateTable {
     nodes: BTreeMap<NodeId, Node>,
-    faults: BTreeMap<FaultId, (FaultKind, FaultDetail)>,
+    /// The active faults, in the order in which they started.
+    faults: Vec<(FaultId, (FaultKind, FaultDetail))>,
     reported: RaftEventKinds,
     /// The nodes that a probe has given ideal conditions.
     probed: Option<NodeSet>,
@@ -99,9 +100,10 @@ impl StateTable {
     pub fn observe(&mut self, event: &Event) -> Option<NodeId> {
         match &event.kind {
             EventKind::FaultStart { fault, kind, detail } => {
-                self.faults.insert(*fault, (*kind, (**detail).clone()));
+                self.faults.retain(|(id, _)| id != fault);
+                self.faults.push((*fault, (*kind, (**detail).clone())));
             }
-            EventKind::FaultEnd { fault, .. } => _ = self.faults.remove(fault),
+            EventKind::FaultEnd { fault, .. } => self.faults.retain(|(id, _)| id != fault),
             EventKind::Probe { healthy, .. } => self.probed = Some(*healthy),
             EventKind::Send { .. } | EventKind::Receive { .. } => return None,
             _ => {}
@@ -125,9 +127,7 @@ impl StateTable {
                 };
             }
             EventKind::Crash { fault: None, .. } => node.down = "crashed".to_owned(),
-            EventKind::Crash { fault: Some(fault), .. } => {
-                node.down = format!("crashed (f{fault})")
-            }
+            EventKind::Crash { fault: Some(fault), .. } => node.down = format!("crashed ({fault})"),
             EventKind::Halt { reason, .. } => node.down = format!("stopped: {}", reason.name()),
             EventKind::Panic { .. } => node.down = "panicked".to_owned(),
             EventKind::Disk { error, .. } => node.disk_error = *error,
@@ -218,7 +218,7 @@ impl StateTable {
 
     /// Returns the IDs of the active faults.
     pub fn faults(&self) -> impl Iterator<Item = FaultId> {
-        self.faults.keys().copied()
+        self.faults.iter().map(|(id, _)| *id)
     }
 
     /// Formats the table as JSON Lines: a `raft.state` line for each node, then a `fault.state` line
@@ -242,7 +242,11 @@ impl StateTable {
     /// A `?` stands for an unknown value, and a column without any known value is omitted.
     #[must_use]
     pub fn render(&self, at: Nanos) -> String {
-        let partition = self.faults.values().rfind(|(kind, _)| *kind == FaultKind::Partition);
+        let partition = self
+            .faults
+            .iter()
+            .map(|(_, fault)| fault)
+            .rfind(|(kind, _)| *kind == FaultKind::Partition);
         let groups = partition.map_or(&[][..], |(_, detail)| &detail.groups);
         let mut rows = vec![
             ["node", "role", "term", "commit", "applied", "last entry", "disk", "restarts", "side"]
@@ -321,7 +325,7 @@ mod tests {
 
     use super::StateTable;
     use squall_system::{NodeId, RaftEventKinds};
-    use squall_trace::{CrashKind, Event, EventKind, FaultDetail, FaultKind};
+    use squall_trace::{CrashKind, Event, EventKind, FaultDetail, FaultId, FaultKind};
 
     fn table(kinds: Vec<EventKind>) -> StateTable {
         let mut table = StateTable::default();
@@ -353,11 +357,15 @@ mod tests {
             append(1, 3, 1),
             raft_event(1, RaftEvent::Commit { index: 2 }),
             raft_event(1, RaftEvent::Apply { index: 1, term: Some(1), digest: Some(5) }),
-            EventKind::FaultStart { fault: 1, kind: FaultKind::Partition, detail },
+            EventKind::FaultStart {
+                fault: FaultId::numbered(1),
+                kind: FaultKind::Partition,
+                detail,
+            },
             EventKind::Crash {
                 node: 3,
                 how: CrashKind::Power,
-                fault: Some(2),
+                fault: Some(FaultId::numbered(2)),
                 during: Some(EffectKind::Sync),
                 lost_bytes: 9,
                 torn_writes: 1,
@@ -383,11 +391,15 @@ fault f1 (partition): {n1 n2}|{n3}
     #[test]
     fn faults_that_outlast_the_fault_phase_are_explained_by_the_probe() {
         let mut events = vec![
-            EventKind::FaultStart { fault: 1, kind: FaultKind::Links, detail: Box::default() },
+            EventKind::FaultStart {
+                fault: FaultId::numbered(1),
+                kind: FaultKind::Links,
+                detail: Box::default(),
+            },
             EventKind::Probe { healthy: NodeSet::first_n(2), patience: 1 },
         ];
         assert!(table(events.clone()).render(0).contains("probe: {n1 n2} are free of faults"));
-        events.push(EventKind::FaultEnd { fault: 1, kind: FaultKind::Links });
+        events.push(EventKind::FaultEnd { fault: FaultId::numbered(1), kind: FaultKind::Links });
         assert!(!table(events).render(0).contains("probe"));
     }
 

@@ -170,6 +170,7 @@ fn sentence(event: &Event) -> String {
 mod tests {
     use squall_system::Op;
     use squall_trace::CrashKind;
+    use squall_trace::FaultId;
 
     use super::*;
 
@@ -206,7 +207,7 @@ mod tests {
         kinds.push(EventKind::Crash {
             node: 1,
             how,
-            fault: Some(1),
+            fault: Some(FaultId::numbered(1)),
             during: None,
             lost_bytes: 0,
             torn_writes: 0,

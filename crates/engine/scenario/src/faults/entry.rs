@@ -11,6 +11,7 @@ use serde_json::{Value as Json, json};
 use squall_environment::rng::MILLION;
 use squall_system::Nanos;
 use squall_system::options::{MILLISECOND, Ppm};
+use squall_trace::FaultId;
 
 use super::{
     DurationSemantics, FAULTS, Fault, FaultDistribution, FaultKind, FaultSpec, HOLD_WITHOUT_SEND,
@@ -103,11 +104,10 @@ impl ScriptedFault {
         self.stream.or(number).unwrap_or(position)
     }
 
-    /// Returns a copy that makes the same random choices, but has the ID that a trace uses for the
-    /// fault at this `position` of a plan.
-    pub(crate) fn named_after(&self, position: u32) -> ScriptedFault {
-        let stream = Some(self.rng_stream_id(position)).filter(|stream| *stream != position);
-        ScriptedFault { id: format!("f{position}"), stream, ..self.clone() }
+    /// Returns the ID by which events and filters refer to this fault.
+    #[must_use]
+    pub fn event_id(&self) -> FaultId {
+        FaultId::new(&self.id)
     }
 }
 
@@ -367,7 +367,8 @@ pub(crate) fn swarm_schema() -> Json {
 /// Returns the JSON schema of a `[[fault]]` entry.
 pub(crate) fn fault_schema() -> Json {
     let common = properties! {
-        /// A unique name for the fault. Default: f1, f2 and so on, by position.
+        /// A unique name for the fault, which events show and `fault:` filters match. Default: f1,
+        /// f2 and so on, by its position in the file.
         "id": text(),
         /// The number of the random stream from which the fault makes its choices. A shrunk case
         /// uses it to keep those of the original run. Default: 7 for the ID f7, or else the position.

@@ -37,7 +37,7 @@ fn case_round_trips() {
 }
 
 #[test]
-fn case_names_its_faults_as_a_trace_does_and_keeps_their_streams() {
+fn case_keeps_the_ids_and_streams_of_its_faults() {
     let text = r#"
         about = "x"
         fault = [
@@ -58,7 +58,7 @@ fn case_names_its_faults_as_a_trace_does_and_keeps_their_streams() {
     let case = parse_case("s.case.toml", &case.to_toml(), &[]).expect("valid case");
     let faults = (1..).zip(&case.scenario.faults);
     let names = faults.map(|(position, fault)| (fault.id.as_str(), fault.rng_stream_id(position)));
-    assert_eq!(Vec::from_iter(names), [("f1", 7), ("f2", 2)]);
+    assert_eq!(Vec::from_iter(names), [("f7", 7), ("again", 2)]);
 }
 
 #[test]

@@ -5,8 +5,8 @@ use squall_scenario::judge::{MAX_SUBJECTS, decide};
 use squall_scenario::{Judge, Scenario};
 use squall_system::{NodeId, NodeSet};
 use squall_trace::{
-    Circumstance, Event, EventKind, FaultDetail, FaultKind, Inconclusive, InconclusiveCause,
-    ReplyKind, Signature, Status, Violation,
+    Circumstance, Event, EventKind, FaultDetail, FaultId, FaultKind, Inconclusive,
+    InconclusiveCause, ReplyKind, Signature, Status, Violation,
 };
 
 const SECOND: u64 = 1_000_000_000;
@@ -101,8 +101,8 @@ fn end_of_a_fault_is_on_the_nodes_that_it_struck() {
     let mut judge = Judge::new(&scenario);
     let detail = Box::new(FaultDetail { nodes: NodeSet::first_n(1), ..FaultDetail::default() });
     for kind in [
-        EventKind::FaultStart { fault: 1, kind: FaultKind::Pause, detail },
-        EventKind::FaultEnd { fault: 1, kind: FaultKind::Pause },
+        EventKind::FaultStart { fault: FaultId::numbered(1), kind: FaultKind::Pause, detail },
+        EventKind::FaultEnd { fault: FaultId::numbered(1), kind: FaultKind::Pause },
     ] {
         judge.observe(&Event { seq: 0, at: SECOND, cause: Event::NO_CAUSE, kind });
     }

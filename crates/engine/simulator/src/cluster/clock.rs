@@ -5,7 +5,8 @@
 //! `now` value that is passed to the node.
 
 use squall_system::Nanos;
-use squall_trace::FaultId;
+
+use crate::plan::FaultNumber;
 
 const MILLION: i64 = 1_000_000;
 
@@ -23,7 +24,7 @@ pub(crate) struct Clock {
     /// The local time at `since`.
     local_time: Nanos,
     /// The fault that set the drift, if there is one.
-    pub(crate) fault: Option<FaultId>,
+    pub(crate) fault: Option<FaultNumber>,
     /// The virtual time at which the drift was set.
     pub(crate) drift_since: Nanos,
 }
@@ -49,7 +50,7 @@ impl Clock {
 
     /// Sets the drift to `rate` parts per million, starting at virtual time `at`. A negative rate
     /// slows the clock.
-    pub(crate) fn drift(&mut self, at: Nanos, rate: i64, fault: Option<FaultId>) {
+    pub(crate) fn drift(&mut self, at: Nanos, rate: i64, fault: Option<FaultNumber>) {
         assert!(rate > -MILLION, "a drift of {rate} ppm would stop the clock");
         *self = Clock { rate, since: at, local_time: self.read(at), fault, drift_since: at };
     }

@@ -4,7 +4,8 @@
 use squall_environment::RngStream;
 use squall_scenario::{CRASH_POINT_CANDIDATES, CrashMode, EffectClass, EffectStage};
 use squall_system::{Effect, Nanos};
-use squall_trace::FaultId;
+
+use crate::plan::FaultNumber;
 
 /// A pending crash that is triggered by one of the node's upcoming effects, such as its third sync.
 #[derive(Clone, Copy, Debug)]
@@ -115,7 +116,7 @@ impl PendingCrashes {
     }
 
     /// Cancels the crash that `fault` has armed, and the downtime after its graceful stop.
-    pub(super) fn cancel(&mut self, fault: FaultId) {
+    pub(super) fn cancel(&mut self, fault: FaultNumber) {
         self.armed.take_if(|armed| armed.fault == fault);
         if self.stopping.is_some_and(|stopping| stopping.fault == fault) {
             self.skip_downtime();
@@ -139,7 +140,7 @@ impl PendingCrashes {
     }
 
     /// Ends the crash loop and cancels its armed crash, if `fault` started the loop.
-    pub(crate) fn end_loop(&mut self, fault: FaultId) {
+    pub(crate) fn end_loop(&mut self, fault: FaultNumber) {
         if self.crash_loop.take_if(|state| state.fault == fault).is_some() {
             self.armed.take_if(|armed| armed.fault == fault);
         }
@@ -152,7 +153,7 @@ impl PendingCrashes {
     pub(super) fn next_iteration(
         &mut self,
         now: Nanos,
-        stream: impl FnOnce(FaultId, u64) -> RngStream,
+        stream: impl FnOnce(FaultNumber, u64) -> RngStream,
     ) -> Option<Nanos> {
         let state = self.crash_loop.as_mut().filter(|state| now < state.until)?;
         state.iteration += 1;

@@ -37,7 +37,7 @@ use squall_system::{
     ConfigOverrides, Effect, Input, Nanos, NodeId, NodeStatus, RaftEvent, RaftEventKind, Request,
     RequestId, Role, Timer,
 };
-use squall_trace::{Event, EventKind, FaultId};
+use squall_trace::{Event, EventKind};
 
 use crate::cluster::clock::Clock;
 use crate::cluster::crashes::PendingCrashes;
@@ -52,7 +52,7 @@ use crate::cluster::timers::{self, Timers};
 use crate::cluster::traffic::Traffic;
 use crate::erased::{EffectQueue, Message, Program};
 use crate::operator::OPERATOR;
-use crate::plan;
+use crate::plan::{self, FaultNumber};
 use crate::protocol::{self, Bounds, PathChecker, ProtocolError, ResponseKind};
 use crate::world::{Arrival, ScheduledEvent, ScheduledNodeEvent, World};
 
@@ -132,9 +132,9 @@ pub(crate) struct SimNode {
     pub(super) role: ReportedRole,
     pub(super) traffic: Traffic,
     /// The fault that has paused the process.
-    paused_by: Option<FaultId>,
+    paused_by: Option<FaultNumber>,
     /// The fault that stalls one of the threads, or is about to.
-    pub(crate) thread_stall: Option<FaultId>,
+    pub(crate) thread_stall: Option<FaultNumber>,
 
     // The machine, which outlasts the process.
     pub(crate) storage: Storage,
@@ -730,7 +730,7 @@ impl SimNode {
     }
 
     /// Suspends the process. If `is_gradual` is true, its backlog will arrive one input at a time.
-    pub(crate) fn pause(&mut self, fault: FaultId, is_gradual: bool) {
+    pub(crate) fn pause(&mut self, fault: FaultNumber, is_gradual: bool) {
         self.paused_by = Some(fault);
         if is_gradual {
             self.mailbox.defer_receipts();
@@ -738,7 +738,7 @@ impl SimNode {
     }
 
     /// Resumes the process if it was suspended by `fault`.
-    pub(crate) fn resume(&mut self, world: &mut World<'_>, fault: FaultId, is_gradual: bool) {
+    pub(crate) fn resume(&mut self, world: &mut World<'_>, fault: FaultNumber, is_gradual: bool) {
         if self.paused_by != Some(fault) {
             return;
         }
@@ -858,7 +858,12 @@ impl SimNode {
 }
 
 /// Returns the random stream of `fault`, positioned at the values for one node and iteration.
-fn iteration_stream(world: &World<'_>, fault: FaultId, id: NodeId, iteration: u64) -> RngStream {
+fn iteration_stream(
+    world: &World<'_>,
+    fault: FaultNumber,
+    id: NodeId,
+    iteration: u64,
+) -> RngStream {
     let number = u64::from(plan::fault(world.plan, fault).rng_stream_id(fault));
     let mut stream = world.rng.stream(StreamKey::Target(number));
     stream.seek((id * MAX_ITERATIONS + iteration % MAX_ITERATIONS) * WORDS_PER_ITERATION);

@@ -8,10 +8,11 @@ use std::rc::Rc;
 
 use squall_environment::{Disk, InjectedDiskFault, PowerLossReport, SharedDisk};
 use squall_system::{CrashModel, DiskError, DiskFault, Effect, FilePath, Nanos, NodeId};
-use squall_trace::{AppliedExemption, Event, EventKind, Exemption, FaultId, NO_FAULT};
+use squall_trace::{AppliedExemption, Event, EventKind, Exemption};
 
 use crate::cluster::troubles::Troubles;
 use crate::erased::{EffectQueue, Program};
+use crate::plan::{FaultNumber, UNPLANNED};
 use crate::protocol;
 use crate::recorder::instrumentation::ForbiddenLine;
 use crate::world::World;
@@ -31,7 +32,7 @@ pub(crate) struct Storage {
 /// A `stall` fault, during which no disk operation completes.
 #[derive(Clone, Copy)]
 struct DiskStall {
-    fault: FaultId,
+    fault: FaultNumber,
     until: Nanos,
     /// Whether a probe has made the stall permanent.
     is_permanent: bool,
@@ -40,7 +41,7 @@ struct DiskStall {
 /// A `bit-rot` fault, with the incarnation of the node that it has hit.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Damage {
-    pub(crate) fault: FaultId,
+    pub(crate) fault: FaultNumber,
     pub(crate) incarnation: u64,
 }
 
@@ -97,6 +98,7 @@ impl Storage {
             if stalled > 0 {
                 let path = effect.path().clone();
                 let what = DiskFault::Stall;
+                let fault = world.fault_id(fault);
                 world.record(cause, EventKind::DiskFault { node, fault, what, path, bytes: 0 });
             }
         }
@@ -123,7 +125,7 @@ impl Storage {
         let result = self.disk_mut().perform(effect);
         let result = self.disk_mut().record_if_error(result);
         if self.disk().has_injected_faults() {
-            self.record_faults(world, NO_FAULT, cause);
+            self.record_faults(world, UNPLANNED, cause);
         }
 
         let event = EventKind::Disk {
@@ -164,10 +166,10 @@ impl Storage {
 
     /// Records a trace event for each fault that the disk has injected since the last call. Events
     /// that have no fault ID of their own are given the ID `number`.
-    pub(super) fn record_faults(&mut self, world: &mut World<'_>, number: FaultId, cause: u64) {
+    pub(super) fn record_faults(&mut self, world: &mut World<'_>, number: FaultNumber, cause: u64) {
         let injected = self.disk_mut().take_injected_faults();
         for InjectedDiskFault { kind: what, fault, path, bytes } in injected {
-            let fault = fault.unwrap_or(number);
+            let fault = world.fault_id(fault.unwrap_or(number));
             world.record(cause, EventKind::DiskFault { node: self.node, fault, what, path, bytes });
         }
     }
@@ -189,7 +191,7 @@ impl Storage {
     /// Until it restarts, it reads an intact copy of those from its page cache instead.
     pub(super) fn record_reads(&mut self, world: &mut World<'_>, incarnation: u64) {
         if self.disk().has_injected_faults() {
-            self.record_faults(world, NO_FAULT, Event::NO_CAUSE);
+            self.record_faults(world, UNPLANNED, Event::NO_CAUSE);
         }
 
         let reads = self.disk_mut().take_damage_reads();
@@ -221,7 +223,7 @@ impl Storage {
     }
 
     /// Holds up all operations until the time `until`, in place of any earlier stall.
-    pub(crate) fn stall(&mut self, fault: FaultId, until: Nanos) {
+    pub(crate) fn stall(&mut self, fault: FaultNumber, until: Nanos) {
         self.stall = Some(DiskStall { fault, until, is_permanent: false });
     }
 

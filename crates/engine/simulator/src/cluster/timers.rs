@@ -5,8 +5,10 @@
 
 use squall_checker::liveness::Liveness;
 use squall_system::{Nanos, NodeId, Timer};
+use squall_trace::Violation;
 use squall_trace::text::format_duration;
-use squall_trace::{FaultId, Violation};
+
+use crate::plan::FaultNumber;
 
 /// A pending one-shot timer or an active periodic timer.
 struct ActiveTimer {
@@ -27,7 +29,7 @@ pub(crate) struct Timers {
     burst_start: Nanos,
     /// The number of firings since `burst_start`.
     burst_firings: u32,
-    stalled_by: Option<FaultId>,
+    stalled_by: Option<FaultNumber>,
 }
 
 /// The number of firings within one [`BURST_WINDOW`] at which a node's timers are a livelock.
@@ -88,17 +90,17 @@ impl Timers {
 
     /// Returns the fault that keeps the timers from firing.
     #[inline]
-    pub(super) fn stalled_by(&self) -> Option<FaultId> {
+    pub(super) fn stalled_by(&self) -> Option<FaultNumber> {
         self.stalled_by
     }
 
     /// Keeps the timers from firing, in place of any earlier stall.
-    pub(crate) fn stall(&mut self, fault: FaultId) {
+    pub(crate) fn stall(&mut self, fault: FaultNumber) {
         self.stalled_by = Some(fault);
     }
 
     /// Lets the timers fire again if they were stalled by `fault`.
-    pub(crate) fn resume(&mut self, fault: FaultId) {
+    pub(crate) fn resume(&mut self, fault: FaultNumber) {
         self.stalled_by.take_if(|stalled_by| *stalled_by == fault);
     }
 

@@ -18,7 +18,7 @@ use squall_trace::{Event, EventKind, FaultDetail, HealthCheck, HealthResult, Vio
 use super::{Inject, Injection, Injector, StartResult, members};
 use crate::cluster::NodeLifecycle;
 use crate::nemesis::members::ClusterMembers;
-use crate::plan;
+use crate::plan::{self, FaultNumber};
 use crate::recorder::conditions::Action;
 use crate::recorder::missed::MissReason;
 use crate::world::phase::Phase;
@@ -58,7 +58,7 @@ enum ProbeMode {
 /// The reason for an administrative request.
 #[derive(Clone, Copy)]
 pub(super) enum Origin {
-    Fault(FaultId),
+    Fault(FaultNumber),
     /// The [replacement](super::replacement) of this node.
     Replacement(NodeId),
     /// The health check, which adds this node or repeats a change of it.

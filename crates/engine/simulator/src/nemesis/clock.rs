@@ -1,9 +1,10 @@
 //! Injection of clock faults: drift, jumps and stalled timers.
 
 use squall_scenario::{ClockSkewDirection, Drift, Jump, TickStall};
-use squall_trace::{FaultDetail, FaultId};
+use squall_trace::FaultDetail;
 
 use super::{Inject, Injection, Injector, StartResult};
+use crate::plan::FaultNumber;
 use crate::recorder::missed::MissReason;
 
 /// Makes each targeted node's clock drift at its own random rate.
@@ -40,7 +41,7 @@ impl Inject for Drift {
     }
 
     /// Resets the drift of the affected clocks. They keep the offset that they have accumulated.
-    fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
+    fn end(&self, injector: &mut Injector<'_, '_>, number: FaultNumber) {
         let now = injector.world.now();
         let clocks = injector.cluster.iter_mut().map(|node| &mut node.clock);
         for clock in clocks.filter(|clock| clock.fault == Some(number)) {
@@ -82,7 +83,7 @@ impl Inject for TickStall {
         Ok(())
     }
 
-    fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
+    fn end(&self, injector: &mut Injector<'_, '_>, number: FaultNumber) {
         injector.cluster.iter_mut().for_each(|node| node.timers.resume(number));
     }
 }

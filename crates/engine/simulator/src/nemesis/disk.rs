@@ -27,7 +27,7 @@ use squall_trace::FaultDetail;
 use super::{Inject, Injection, Injector, StartResult};
 use crate::cluster::{Damage, NodeLifecycle};
 use crate::nemesis::pick_one;
-use crate::plan;
+use crate::plan::{self, FaultNumber};
 use crate::recorder::missed::MissReason;
 
 impl Inject for Disk {
@@ -66,7 +66,7 @@ impl Inject for Disk {
     }
 
     /// Stops injecting errors. Damage that the fault has already caused remains.
-    fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
+    fn end(&self, injector: &mut Injector<'_, '_>, number: FaultNumber) {
         for node in injector.cluster.iter_mut() {
             node.disk_mut().clear_fault(number);
         }
@@ -165,7 +165,7 @@ impl Injector<'_, '_> {
     }
 
     /// Cuts the node's power if it is running, and replaces its disk with an empty one.
-    fn replace_disk(&mut self, number: FaultId, id: NodeId, unnoticed: bool, downtime: u64) {
+    fn replace_disk(&mut self, number: FaultNumber, id: NodeId, unnoticed: bool, downtime: u64) {
         if self.cluster[id].is_up() {
             self.cluster[id].crash(self.world, CrashMode::Power, Some(number), downtime);
         }
@@ -240,7 +240,7 @@ impl Injector<'_, '_> {
 
     /// Takes a backup of every disk for a later `restore` fault. All disks are copied because the
     /// fault's target isn't known until the fault starts.
-    pub(crate) fn back_up(&mut self, number: FaultId) {
+    pub(crate) fn back_up(&mut self, number: FaultNumber) {
         assert!(
             matches!(plan::fault(self.world.plan, number).fault, Fault::Disk(_)),
             "f{number} is not a disk fault"
@@ -253,7 +253,7 @@ impl Injector<'_, '_> {
     /// Replaces a node's files with a backup, killing the node first if it is running.
     pub(super) fn restore_disk(
         &mut self,
-        number: FaultId,
+        number: FaultNumber,
         id: NodeId,
         fault: &DiskFaultOptions,
         downtime: Nanos,
@@ -274,10 +274,10 @@ impl Injector<'_, '_> {
 }
 
 /// For each `restore` fault, a backup of every node's disk, indexed by node ID minus one.
-pub(super) type Backups = BTreeMap<FaultId, Vec<FileTree>>;
+pub(super) type Backups = BTreeMap<FaultNumber, Vec<FileTree>>;
 
 /// Returns the time of the backup for each `restore` fault that needs one.
-pub(crate) fn backup_times(plan: &Plan) -> impl Iterator<Item = (Nanos, FaultId)> {
+pub(crate) fn backup_times(plan: &Plan) -> impl Iterator<Item = (Nanos, FaultNumber)> {
     (1..).zip(&plan.faults).filter_map(|(number, planned)| match &planned.fault {
         Fault::Disk(Disk { fault, .. })
             if fault.kind == DiskFaultKind::Restore && fault.age > 0 =>

@@ -22,11 +22,11 @@ use squall_environment::partition::DirectedLink;
 use squall_environment::{RngStream, StreamKey};
 use squall_scenario::{CrashPoint, Fault, FaultTarget, for_fault};
 use squall_system::{Nanos, NodeId, NodeSet};
-use squall_trace::{Event, FaultDetail, FaultId, FaultKind};
+use squall_trace::{Event, FaultDetail, FaultKind};
 
 use crate::client::Client;
 use crate::cluster::{Cluster, NodeLifecycle, SimNode};
-use crate::plan;
+use crate::plan::{self, FaultNumber};
 use crate::recorder::conditions::Action;
 use crate::recorder::missed::MissReason;
 use crate::world::phase::Phase;
@@ -45,7 +45,7 @@ pub(crate) struct Nemesis {
     backups: Backups,
     admin: AdminRequests,
     /// The active faults that have an `until` condition.
-    open_ended: Vec<FaultId>,
+    open_ended: Vec<FaultNumber>,
     /// The nodes that a crash or restart fault keeps down until its `until` condition is met.
     downtimes: Vec<process::Downtime>,
 }
@@ -78,7 +78,7 @@ pub(crate) trait Inject {
 
     /// Ends the fault. Only called if [`Fault::has_duration`] is true or the fault has an `until`
     /// condition.
-    fn end(&self, _injector: &mut Injector<'_, '_>, _number: FaultId) {}
+    fn end(&self, _injector: &mut Injector<'_, '_>, _number: FaultNumber) {}
 }
 
 /// Returns the reason to report if `fault` starts but never affects anything, or `None` if it takes
@@ -111,7 +111,7 @@ type StartResult = Result<(), MissReason>;
 /// The parameters of a fault that is being started.
 pub(crate) struct Injection {
     /// The fault's 1-based position in the plan.
-    number: FaultId,
+    number: FaultNumber,
     duration: Nanos,
     /// Whether an `until` condition may end the fault before `duration` has elapsed.
     may_end_early: bool,
@@ -122,7 +122,7 @@ pub(crate) struct Injection {
 impl Injector<'_, '_> {
     /// Starts a planned fault and schedules its end, or records why it had no effect. Returns
     /// `true` if the fault started.
-    pub(crate) fn start_fault(&mut self, number: FaultId) -> bool {
+    pub(crate) fn start_fault(&mut self, number: FaultNumber) -> bool {
         if self.world.effective_plan.skip_reason(number).is_some()
             || !self.world.phases.is_fault_phase()
         {
@@ -179,7 +179,7 @@ impl Injector<'_, '_> {
 
     /// Replaces the targets `subject`, `peer`, `non-voter` and `tier:NAME` with the nodes that they
     /// stand for. A tier that is repeated stands for another of its nodes each time.
-    fn name_targets(&self, fault: &mut Fault, number: FaultId, stream: &mut RngStream) {
+    fn name_targets(&self, fault: &mut Fault, number: FaultNumber, stream: &mut RngStream) {
         let mut involved = None;
         let mut named = NodeSet::EMPTY;
         for target in fault.targets_mut() {
@@ -211,7 +211,7 @@ impl Injector<'_, '_> {
     /// Returns the subject and the peer of the event that triggered a fault.
     fn involved_nodes(
         &self,
-        number: FaultId,
+        number: FaultNumber,
         stream: &mut RngStream,
     ) -> (Option<NodeId>, Option<NodeId>) {
         let event = self.world.triggering_event(Action::StartFault(number));
@@ -243,7 +243,7 @@ impl Injector<'_, '_> {
     }
 
     /// Records the start of a planned fault, and returns the event's sequence number.
-    fn fault_started(&mut self, number: FaultId, detail: FaultDetail) -> u64 {
+    fn fault_started(&mut self, number: FaultNumber, detail: FaultDetail) -> u64 {
         let kind = match plan::fault(self.world.plan, number).fault.kind() {
             FaultKind::Reconfigure | FaultKind::Transfer | FaultKind::Membership => {
                 FaultKind::Admin
@@ -255,7 +255,7 @@ impl Injector<'_, '_> {
     }
 
     /// Ends a fault that has no duration, or arranges for it to end when its victims restart.
-    fn await_restarts(&mut self, number: FaultId) {
+    fn await_restarts(&mut self, number: FaultNumber) {
         let going_down = self.cluster.ids(|node| {
             node.lifecycle == NodeLifecycle::Down
                 || node.is_stopping()
@@ -304,7 +304,7 @@ impl Injector<'_, '_> {
 
     /// Ends a fault. Does nothing after the fault phase, because only healing ends faults
     /// then.
-    pub(crate) fn end_fault(&mut self, number: FaultId) {
+    pub(crate) fn end_fault(&mut self, number: FaultNumber) {
         if !self.world.phases.is_fault_phase() {
             return;
         }

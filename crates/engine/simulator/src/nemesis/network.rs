@@ -8,10 +8,11 @@ use squall_scenario::{
 };
 use squall_system::options::Delay;
 use squall_system::{Nanos, NodeSet};
-use squall_trace::{FaultDetail, FaultId, FaultParameter};
+use squall_trace::{FaultDetail, FaultParameter};
 
 use super::{Inject, Injection, Injector, StartResult};
 use crate::links::resolve_links;
+use crate::plan::FaultNumber;
 use crate::recorder::conditions::Action;
 use crate::recorder::missed::MissReason;
 use crate::world::{MessageHold, ScheduledEvent};
@@ -21,13 +22,13 @@ use crate::world::{MessageHold, ScheduledEvent};
 #[derive(Default)]
 pub(super) struct Cuts {
     /// The directed links that each fault cuts, clogs or flaps.
-    blocked: Vec<(FaultId, Vec<DirectedLink>)>,
+    blocked: Vec<(FaultNumber, Vec<DirectedLink>)>,
     flapping: Vec<Flapping>,
 }
 
 /// The state of a flapping partition.
 struct Flapping {
-    fault: FaultId,
+    fault: FaultNumber,
     pairs: Vec<DirectedLink>,
     period: Nanos,
     on: bool,
@@ -40,7 +41,7 @@ impl Cuts {
     }
 
     /// Removes the links of a fault that has ended.
-    pub(super) fn end(&mut self, fault: FaultId) {
+    pub(super) fn end(&mut self, fault: FaultNumber) {
         self.blocked.retain(|(other, _)| *other != fault);
         self.flapping.retain(|flapping| flapping.fault != fault);
     }
@@ -53,7 +54,7 @@ impl Inject for Partition {
         Ok(())
     }
 
-    fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
+    fn end(&self, injector: &mut Injector<'_, '_>, number: FaultNumber) {
         injector.world.network_mut().heal_partition(number);
     }
 }
@@ -77,7 +78,7 @@ impl Inject for Links {
         Ok(())
     }
 
-    fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
+    fn end(&self, injector: &mut Injector<'_, '_>, number: FaultNumber) {
         injector.world.network_mut().clear_conditions(number);
     }
 }
@@ -117,7 +118,7 @@ impl Inject for Clog {
         Ok(())
     }
 
-    fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
+    fn end(&self, injector: &mut Injector<'_, '_>, number: FaultNumber) {
         injector.world.network_mut().unclog(number);
     }
 }
@@ -134,7 +135,7 @@ impl Inject for Hold {
         Ok(())
     }
 
-    fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
+    fn end(&self, injector: &mut Injector<'_, '_>, number: FaultNumber) {
         injector.world.transport.holds.retain(|hold| hold.fault != number);
     }
 }
@@ -149,14 +150,14 @@ impl Inject for Flap {
         Ok(())
     }
 
-    fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
+    fn end(&self, injector: &mut Injector<'_, '_>, number: FaultNumber) {
         injector.world.network_mut().heal_partition(number);
     }
 }
 
 impl Injector<'_, '_> {
     /// Toggles a flapping partition and schedules the next toggle, unless the fault has ended.
-    pub(crate) fn flap(&mut self, fault: FaultId) {
+    pub(crate) fn flap(&mut self, fault: FaultNumber) {
         let now = self.world.now();
         let mut flapping = self.nemesis.cuts.flapping.iter_mut();
         let Some(flapping) = flapping.find(|flapping| flapping.fault == fault) else { return };

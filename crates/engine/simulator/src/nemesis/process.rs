@@ -8,17 +8,18 @@ use squall_scenario::{
 };
 
 use squall_system::{ConfigOverrides, NodeId, NodeSet};
-use squall_trace::{Event, FaultDetail, FaultId};
+use squall_trace::{Event, FaultDetail};
 
 use super::{Inject, Injection, Injector, StartResult};
 use crate::client::LoadOverride;
 use crate::cluster::{ArmedCrash, CrashLoopState, NodeLifecycle, SimNode};
+use crate::plan::FaultNumber;
 use crate::recorder::missed::MissReason;
 
 /// A node, identified with its incarnation, that a fault keeps down until the fault's `until`
 /// condition is met.
 pub(super) struct Downtime {
-    fault: FaultId,
+    fault: FaultNumber,
     node: NodeId,
     incarnation: u64,
 }
@@ -156,7 +157,7 @@ impl Inject for CrashLoop {
         Ok(())
     }
 
-    fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
+    fn end(&self, injector: &mut Injector<'_, '_>, number: FaultNumber) {
         injector.cluster.iter_mut().for_each(|node| node.crashes.end_loop(number));
     }
 }
@@ -176,7 +177,7 @@ impl Injector<'_, '_> {
     }
 
     /// Restarts the nodes that a fault took down. `cause` is the event that ended the fault.
-    pub(super) fn end_downtime(&mut self, fault: FaultId, cause: u64) {
+    pub(super) fn end_downtime(&mut self, fault: FaultNumber, cause: u64) {
         let ended = self.nemesis.downtimes.extract_if(.., |downtime| downtime.fault == fault);
         for Downtime { node, incarnation, .. } in ended {
             if self.cluster[node].incarnation == incarnation {
@@ -248,7 +249,7 @@ impl Inject for Load {
         Ok(())
     }
 
-    fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
+    fn end(&self, injector: &mut Injector<'_, '_>, number: FaultNumber) {
         injector.clients.iter_mut().for_each(|client| client.end_override(injector.world, number));
     }
 }

@@ -12,6 +12,7 @@ use super::Injector;
 use super::admin::Origin;
 use super::members::one_at_a_time;
 use crate::cluster::NodeLifecycle;
+use crate::plan::UNPLANNED;
 use crate::world::phase::Phase;
 
 impl Injector<'_, '_> {
@@ -27,14 +28,14 @@ impl Injector<'_, '_> {
                 self.world.counters_mut().replacements += 1;
             }
             Some(Replacement::Rejoin) => {
-                self.cluster[id].destroy(self.world, NO_FAULT);
+                self.cluster[id].destroy(self.world, UNPLANNED);
                 self.cluster[id].awaits_replacement = true;
             }
         }
     }
 
     pub(super) fn keep_down(&mut self, id: NodeId, reason: &str) {
-        self.cluster[id].destroy(self.world, NO_FAULT);
+        self.cluster[id].destroy(self.world, UNPLANNED);
         let detail = format!("n{id} has lost its disk, and is kept down because {reason}");
         self.world.exempt(AppliedExemption::new(Exemption::DamagedNode, [id], detail));
     }

@@ -7,10 +7,11 @@
 
 use squall_scenario::ThreadStall;
 use squall_system::NodeId;
-use squall_trace::{FaultDetail, FaultId};
+use squall_trace::FaultDetail;
 
 use super::{Inject, Injection, Injector, StartResult};
 use crate::operator::{Job, PlannedThreadStall};
+use crate::plan::FaultNumber;
 use crate::recorder::missed::MissReason;
 
 impl Inject for ThreadStall {
@@ -30,32 +31,34 @@ impl Inject for ThreadStall {
         injector.fault_started(injection.number, detail);
 
         let stall = PlannedThreadStall {
-            fault: injection.number,
+            fault: injector.world.fault_id(injection.number),
             call: self.call,
             function: self.function.clone(),
             seed: injection.stream.next_u64(),
         };
-        victims.iter().for_each(|node| injector.set_thread_stall(node, Some(stall.clone())));
+        for node in victims.iter() {
+            injector.cluster[node].thread_stall = Some(injection.number);
+            injector.assign_thread_stall(node, Some(stall.clone()));
+        }
         Ok(())
     }
 
-    fn end(&self, injector: &mut Injector<'_, '_>, number: FaultId) {
+    fn end(&self, injector: &mut Injector<'_, '_>, number: FaultNumber) {
         injector.release_threads(|fault| fault == number);
     }
 }
 
 impl Injector<'_, '_> {
     /// Ends the thread stalls whose fault satisfies `is_over`.
-    pub(super) fn release_threads(&mut self, is_over: impl Fn(FaultId) -> bool) {
+    pub(super) fn release_threads(&mut self, is_over: impl Fn(FaultNumber) -> bool) {
         for node in self.cluster.ids(|node| node.thread_stall.is_some_and(&is_over)).iter() {
-            self.set_thread_stall(node, None);
+            self.cluster[node].thread_stall = None;
+            self.assign_thread_stall(node, None);
             self.cluster[node].schedule_turn(self.world);
         }
     }
 
-    fn set_thread_stall(&mut self, node: NodeId, stall: Option<PlannedThreadStall>) {
-        self.cluster[node].thread_stall = stall.as_ref().map(|stall| stall.fault);
-
+    fn assign_thread_stall(&mut self, node: NodeId, stall: Option<PlannedThreadStall>) {
         let operator = self.cluster.operator.as_mut().expect("only servers have thread stalls");
         operator.assign(Job::StallThread(node, stall));
     }

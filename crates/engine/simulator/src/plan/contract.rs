@@ -22,8 +22,8 @@ use squall_system::{
     Capabilities, ConfChange, ConfTransition, ConfigOverrides, Contract, LinkContract,
     ModelSupport, Nanos, OpKind, RaftEventKind, RaftEventKinds, ReadMode, RestartContract,
 };
-use squall_trace::FaultId;
 
+use crate::plan::FaultNumber;
 use crate::workload::can_write;
 
 // Reasons for skipping a fault or setting. Each is a clause about the system that can follow
@@ -74,9 +74,9 @@ pub struct EffectivePlan<'a> {
     pub unsupported: BTreeMap<UnsupportedFeature, u64>,
     pub(crate) contract: Contract,
     /// The faults that are skipped entirely, with the reason.
-    skipped_faults: BTreeMap<FaultId, &'static str>,
+    skipped_faults: BTreeMap<FaultNumber, &'static str>,
     /// The faults that are only partly injected, each with the reason.
-    weakened_faults: BTreeMap<FaultId, &'static str>,
+    weakened_faults: BTreeMap<FaultNumber, &'static str>,
     /// The scripted operations that were removed from the plan.
     pub(crate) skipped_operations: Vec<ScriptedOp>,
 }
@@ -123,11 +123,11 @@ impl<'a> EffectivePlan<'a> {
                 FaultSupport::Full => effective.drop_unsupported_changes(index),
                 FaultSupport::Partial(fault, reason) => {
                     effective.plan.to_mut().faults[index].fault = fault;
-                    effective.weakened_faults.insert(index as FaultId + 1, reason);
+                    effective.weakened_faults.insert(index as FaultNumber + 1, reason);
                     effective.record_unsupported(planned.fault.kind().name(), reason);
                 }
                 FaultSupport::Skipped(reason) => {
-                    effective.skipped_faults.insert(index as FaultId + 1, reason);
+                    effective.skipped_faults.insert(index as FaultNumber + 1, reason);
                     effective.record_unsupported(planned.fault.kind().name(), reason);
                 }
             }
@@ -322,7 +322,7 @@ impl<'a> EffectivePlan<'a> {
         if !dropped.is_empty() {
             let restart = Restart { setup: ConfigOverrides(supported), ..restart.clone() };
             self.plan.to_mut().faults[index].fault = Fault::Restart(restart);
-            self.weakened_faults.insert(index as FaultId + 1, UNSUPPORTED_SETTING);
+            self.weakened_faults.insert(index as FaultNumber + 1, UNSUPPORTED_SETTING);
         }
 
         for (key, _) in dropped {
@@ -347,12 +347,12 @@ impl<'a> EffectivePlan<'a> {
 
     /// Returns why a fault is skipped, or `None` if it can be injected.
     #[must_use]
-    pub fn skip_reason(&self, fault: FaultId) -> Option<&'static str> {
+    pub fn skip_reason(&self, fault: FaultNumber) -> Option<&'static str> {
         self.skipped_faults.get(&fault).copied()
     }
 
     /// Returns the reason why a fault is only partly injected, or `None` if the fault is unchanged.
-    pub(crate) fn weakening_reason(&self, fault: FaultId) -> Option<&'static str> {
+    pub(crate) fn weakening_reason(&self, fault: FaultNumber) -> Option<&'static str> {
         self.weakened_faults.get(&fault).copied()
     }
 

@@ -70,7 +70,7 @@ impl AssertionMonitor {
         let counters = plan.scenario.assertions.iter().map(Counter::new).collect();
         let cluster = &plan.scenario.cluster;
         let nodes = cluster.total_nodes();
-        let faults = plan.faults.len() as u64;
+        let faults = plan.faults.iter().map(|fault| fault.event_id()).collect();
         let size = RunSize { nodes, clients: cluster.clients, faults };
         AssertionMonitor { counters, size, ..AssertionMonitor::default() }
     }
@@ -134,7 +134,7 @@ impl AssertionMonitor {
         } else if before.map_or(!self.is_closed, |before| self.observed_until < before) {
             "the run ended before its time window closed; increase `limits.duration`"
         } else {
-            return counter.audit.why_unmatchable(self.size);
+            return counter.audit.why_unmatchable(&self.size);
         };
         Some(reason.to_owned())
     }

@@ -7,13 +7,15 @@ use squall_history::OpId;
 use squall_scenario::{Trigger, TriggerCondition};
 use squall_system::{Nanos, NodeId, RaftEvent};
 use squall_trace::query::{KindPrefilter, Query};
-use squall_trace::{Event, EventKind, FaultId, MessageId};
+use squall_trace::{Event, EventKind, MessageId};
+
+use crate::plan::FaultNumber;
 
 /// A scenario step, such as starting a fault, that is performed when its trigger condition is met.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Action {
-    StartFault(FaultId),
-    EndFault(FaultId),
+    StartFault(FaultNumber),
+    EndFault(FaultNumber),
     /// Allows the scripted operation at this index to start.
     StartOperation(usize),
 }

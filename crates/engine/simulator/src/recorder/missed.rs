@@ -15,6 +15,7 @@ use squall_system::{ClientId, Nanos, NodeId};
 use squall_trace::text::format_time;
 use squall_trace::{Event, EventKind, FaultId, FaultKind};
 
+use crate::plan::FaultNumber;
 use crate::plan::contract::{EffectivePlan, OPERATION};
 
 /// A planned fault that had no effect, or only part of the effect that the scenario describes.
@@ -241,6 +242,8 @@ impl Progress {
 pub(crate) struct MissTracker {
     /// The progress of each planned fault, indexed by fault ID minus one.
     faults: Vec<Progress>,
+    /// The number of each planned fault, by the ID in its events.
+    numbers: BTreeMap<FaultId, FaultNumber>,
     /// The progress of each scripted operation, indexed by its position in the script.
     operations: Vec<Progress>,
     /// The number of active network faults that have not affected a message yet.
@@ -265,7 +268,7 @@ pub(crate) struct Misses {
 impl MissTracker {
     pub(crate) fn new(effective_plan: &EffectivePlan<'_>) -> Self {
         let plan = &effective_plan.plan;
-        let initial = |fault: usize| match effective_plan.skip_reason(fault as FaultId) {
+        let initial = |fault: usize| match effective_plan.skip_reason(fault as FaultNumber) {
             Some(reason) => Progress::Missed(MissReason::Unsupported(reason)),
             None => Progress::Planned,
         };
@@ -276,12 +279,13 @@ impl MissTracker {
         MissTracker {
             unmatched_links: required.map(|(index, _)| index).collect(),
             faults: (1..=plan.faults.len()).map(initial).collect(),
+            numbers: plan.faults.iter().map(ScriptedFault::event_id).zip(1..).collect(),
             operations: vec![Progress::Planned; plan.scenario.workload.script.len()],
             awaiting_message: 0,
         }
     }
 
-    fn set(&mut self, fault: FaultId, progress: Progress) {
+    fn set(&mut self, fault: FaultNumber, progress: Progress) {
         let awaits_message = |state| usize::from(state == Progress::Waiting(MissReason::NoMessage));
         let old = std::mem::replace(&mut self.faults[fault as usize - 1], progress);
         self.awaiting_message =
@@ -289,26 +293,26 @@ impl MissTracker {
     }
 
     /// Returns the progress of a planned fault, or `None` if the ID is 0, which means no fault.
-    fn get(&self, fault: FaultId) -> Option<Progress> {
+    fn get(&self, fault: FaultNumber) -> Option<Progress> {
         self.faults.get((fault as usize).checked_sub(1)?).copied()
     }
 
     /// Records that a fault is about to start. If `initial` is given, the fault is missed for that
     /// reason unless it goes on to affect something.
-    pub(crate) fn start(&mut self, number: FaultId, initial: Option<MissReason>) {
+    pub(crate) fn start(&mut self, number: FaultNumber, initial: Option<MissReason>) {
         self.set(number, initial.map_or(Progress::Effective, Progress::Waiting));
     }
 
     /// Records that an active fault has affected something.
     #[inline]
-    pub(crate) fn confirm(&mut self, fault: FaultId) {
+    pub(crate) fn confirm(&mut self, fault: FaultNumber) {
         if let Some(Progress::Waiting(_)) = self.get(fault) {
             self.set(fault, Progress::Effective);
         }
     }
 
     /// Records that bit rot has no effect until a process reads it.
-    pub(crate) fn await_damage_read(&mut self, fault: FaultId) {
+    pub(crate) fn await_damage_read(&mut self, fault: FaultNumber) {
         if self.get(fault) == Some(Progress::Effective) {
             self.set(fault, Progress::Waiting(MissReason::DamageNotRead));
         }
@@ -327,7 +331,7 @@ impl MissTracker {
 
     /// Records that a fault had no effect. If a reason was already recorded, the earlier reason is
     /// kept.
-    pub(crate) fn record(&mut self, fault: FaultId, reason: MissReason) {
+    pub(crate) fn record(&mut self, fault: FaultNumber, reason: MissReason) {
         if !matches!(self.get(fault), Some(Progress::Missed(_))) {
             self.set(fault, Progress::Missed(reason));
         }
@@ -335,7 +339,7 @@ impl MissTracker {
 
     /// Records that a fault has ended. `is_timeout` is true if it has an `until` condition that was
     /// not met.
-    pub(crate) fn end(&mut self, fault: FaultId, is_timeout: bool) {
+    pub(crate) fn end(&mut self, fault: FaultNumber, is_timeout: bool) {
         match self.get(fault) {
             Some(Progress::Waiting(reason @ MissReason::NoMessage)) => self.record(fault, reason),
             // A disk operation that the fault has slowed down is only recorded when it completes.
@@ -363,8 +367,9 @@ impl MissTracker {
         if let EventKind::Crash { fault: Some(fault), .. }
         | EventKind::DiskFault { fault, .. }
         | EventKind::ThreadStall { fault, .. } = &event.kind
+            && let Some(&number) = self.numbers.get(fault)
         {
-            self.confirm(*fault);
+            self.confirm(number);
         }
     }
 

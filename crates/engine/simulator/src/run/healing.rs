@@ -17,24 +17,25 @@ use squall_scenario::HealScope;
 use squall_system::options::OptionValue;
 use squall_system::{Contract, NodeId, NodeSet, NodeStatus, Support};
 use squall_trace::{
-    AppliedExemption, Event, EventKind, Exemption, FaultDetail, FaultId, FaultKind, Violation,
+    AppliedExemption, Event, EventKind, Exemption, FaultDetail, FaultKind, Violation,
 };
 
 use super::Simulator;
 use crate::cluster::{NodeLifecycle, SimNode};
 use crate::ideal;
 use crate::links::shuffled;
+use crate::plan::FaultNumber;
 use crate::world::phase::Phase;
 
 /// The fault ID of the partitions that isolate nodes after the fault phase. It cannot collide with
 /// planned faults, which are numbered from 1.
-const UNHEALED: FaultId = 0;
+const UNHEALED: FaultNumber = 0;
 
 /// The nodes and links that healing has left out.
 #[derive(Default)]
 pub(super) struct Healing {
     /// The links that were blocked when the probe began, each with the responsible fault.
-    cuts: Vec<(FaultId, DirectedLink)>,
+    cuts: Vec<(FaultNumber, DirectedLink)>,
     /// The nodes that are cut off from all others.
     isolated: NodeSet,
     /// The former members that were isolated because they may disrupt elections.

@@ -63,16 +63,16 @@ pub(super) fn strikes(
 
     let mut strikes = Vec::new();
     for start in events {
-        let EventKind::FaultStart { fault: number, detail, .. } = &start.kind else { continue };
+        let EventKind::FaultStart { fault: id, detail, .. } = &start.kind else { continue };
 
         // The simulator's own faults are not in the plan.
-        let Some(planned) = faults.get((*number as usize).wrapping_sub(1)) else { continue };
+        let Some(planned) = faults.iter().find(|fault| fault.event_id() == *id) else { continue };
         if !is_near(detail.nodes) {
             continue;
         }
 
         let effect = if waits_for_its_victim(&planned.fault) {
-            let mut effects = events.iter().filter(|event| is_effect_of(event, *number));
+            let mut effects = events.iter().filter(|event| is_effect_of(event, *id));
             effects.find(|event| is_near(NodeSet::from_iter(event.kind.subject().node)))
         } else {
             Some(start)
@@ -110,12 +110,10 @@ fn waits_for_its_victim(fault: &Fault) -> bool {
     }
 }
 
-fn is_effect_of(event: &Event, number: FaultId) -> bool {
+fn is_effect_of(event: &Event, id: FaultId) -> bool {
     match event.kind {
-        EventKind::Crash { fault, .. } => fault == Some(number),
-        EventKind::DiskFault { fault, .. } | EventKind::ThreadStall { fault, .. } => {
-            fault == number
-        }
+        EventKind::Crash { fault, .. } => fault == Some(id),
+        EventKind::DiskFault { fault, .. } | EventKind::ThreadStall { fault, .. } => fault == id,
         _ => false,
     }
 }

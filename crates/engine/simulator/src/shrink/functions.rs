@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use squall_scenario::{Fault, Scenario, ThreadStall};
 use squall_system::options::MILLISECOND;
 use squall_system::{Nanos, NodeId};
-use squall_trace::{Event, EventKind, Violation};
+use squall_trace::{Event, EventKind, FaultId, Violation};
 
 use super::slice::FailedRun;
 use super::{Search, ShrinkCandidate, certain};
@@ -46,15 +46,16 @@ pub(super) fn name(search: &mut Search<'_>) {
     let mut hits = Vec::new();
     for event in &events {
         if let EventKind::ThreadStall { node, fault, call, .. } = &event.kind
-            && random.contains(&(*fault as usize - 1))
+            && let Some(index) = crate::plan::index_of(&original.scenario.faults, *fault)
+            && random.contains(&index)
         {
-            aim(&mut named.scenario, *fault as usize - 1, call);
+            aim(&mut named.scenario, index, call);
             hits.push(Hit { at: event.at, node: *node, function: call });
         }
     }
 
     // Find the first stall that is not needed.
-    let struck = strike_times(&original.scenario, &events);
+    let struck = strike_times(&events);
     let mut unknown = 0..hits.len();
     while !unknown.is_empty() {
         let middle = unknown.start.midpoint(unknown.end);
@@ -96,14 +97,13 @@ pub(super) fn name(search: &mut Search<'_>) {
 }
 
 /// Returns the time at which each fault has struck, by its ID. A stall strikes when it catches a thread.
-fn strike_times(scenario: &Scenario, events: &[Event]) -> BTreeMap<String, Nanos> {
+fn strike_times(events: &[Event]) -> BTreeMap<FaultId, Nanos> {
     let mut times = BTreeMap::new();
     for event in events {
         if let EventKind::FaultStart { fault, .. } | EventKind::ThreadStall { fault, .. } =
             &event.kind
-            && let Some(planned) = scenario.faults.get((*fault as usize).wrapping_sub(1))
         {
-            times.insert(planned.id.clone(), event.at);
+            times.insert(*fault, event.at);
         }
     }
     times
@@ -114,13 +114,15 @@ fn strike_times(scenario: &Scenario, events: &[Event]) -> BTreeMap<String, Nanos
 fn ending_before(
     mut candidate: ShrinkCandidate,
     hit: Option<&Hit<'_>>,
-    struck: &BTreeMap<String, Nanos>,
+    struck: &BTreeMap<FaultId, Nanos>,
 ) -> ShrinkCandidate {
     if let Some(hit) = hit {
         let end = (hit.at - hit.at % MILLISECOND).max(MILLISECOND);
         let scenario = &mut candidate.scenario;
         scenario.limits.duration = end;
-        scenario.faults.retain(|planned| struck.get(&planned.id).is_some_and(|at| *at < end));
+        scenario
+            .faults
+            .retain(|planned| struck.get(&planned.event_id()).is_some_and(|at| *at < end));
         scenario.workload.script.retain(|operation| operation.at < end);
     }
     candidate

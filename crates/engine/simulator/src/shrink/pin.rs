@@ -41,10 +41,10 @@ pub(super) fn pin(search: &mut Search<'_>) {
     search.pass = "targets";
     let injected = observed(search);
     let faults = search.best.candidate.scenario.faults.clone();
-    let pinned: Vec<Vec<ScriptedFault>> = (1..)
-        .zip(&faults)
-        .map(|(number, fault)| {
-            injected.get(&number).map_or(vec![fault.clone()], |s| pins(fault, s))
+    let pinned: Vec<Vec<ScriptedFault>> = faults
+        .iter()
+        .map(|fault| {
+            injected.get(&fault.event_id()).map_or(vec![fault.clone()], |s| pins(fault, s))
         })
         .collect();
 
@@ -72,8 +72,8 @@ pub(super) fn pin(search: &mut Search<'_>) {
 pub(super) fn portable_faults(search: &mut Search<'_>) -> Vec<ScriptedFault> {
     let injected = observed(search);
     let mut faults = Vec::new();
-    for (number, fault) in (1..).zip(&search.best.candidate.scenario.faults) {
-        let Some(seen) = injected.get(&number) else { continue };
+    for fault in &search.best.candidate.scenario.faults {
+        let Some(seen) = injected.get(&fault.event_id()) else { continue };
         let mut pinned = pins(fault, seen);
         if seen.nodes.iter().eq([seen.leader]) && !fault.is_inside_call() {
             aim_at(&mut pinned[0].fault, FaultTarget::Leader);

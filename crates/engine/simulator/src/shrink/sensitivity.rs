@@ -36,7 +36,7 @@ pub(super) fn ranges(search: &mut Search<'_>) -> Vec<String> {
             return sentences;
         }
 
-        let name = format!("f{} {}", index + 1, fault.fault.kind());
+        let name = format!("{} {}", fault.id, fault.fault.kind());
         sentences.extend(starts.map(|starts| sentence(&name, "start at", starts)));
         sentences.extend(durations.map(|durations| sentence(&name, "last", durations)));
     }

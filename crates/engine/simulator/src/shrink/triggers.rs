@@ -160,15 +160,12 @@ fn inside_call(fault: &ScriptedFault, strike: &Event, before: &[Event]) -> Vec<S
 /// Returns the events of the best run up to and including the last crash that `fault` causes, or
 /// else its start. Returns none if it never starts.
 fn events_until_strike(search: &mut Search<'_>, fault: &ScriptedFault) -> Vec<Event> {
-    let plan = crate::build_plan(&search.best.candidate.scenario, search.best.candidate.seed);
-    let planned = (1..).zip(&plan.faults).find(|(_, planned)| planned.id == fault.id);
-    let number = planned.map(|(number, _)| number);
-
+    let id = fault.event_id();
     let mut events = Vec::new();
     search.observe(&mut |event| events.push(event.clone()));
     let strike = events.iter().rposition(|event| match event.kind {
         EventKind::FaultStart { fault, .. } | EventKind::Crash { fault: Some(fault), .. } => {
-            Some(fault) == number
+            fault == id
         }
         _ => false,
     });

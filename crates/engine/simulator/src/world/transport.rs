@@ -4,10 +4,11 @@ use squall_environment::network::{MessageInfo, MessageScope};
 use squall_environment::{KeyedRng, Network};
 use squall_scenario::{LinkOptions, MessageSelector, Scenario};
 use squall_system::{LinkContract, MessageKind, MessageName, MessageSummary, NodeId, NodeSet};
-use squall_trace::{FaultId, MessageId};
+use squall_trace::MessageId;
 
 use crate::erased::Message;
 use crate::links::resolve_named_links;
+use crate::plan::FaultNumber;
 
 /// A peer message in flight.
 pub(crate) struct Arrival {
@@ -34,7 +35,7 @@ impl Arrival {
 
 /// An active `hold` fault.
 pub(crate) struct MessageHold {
-    pub(crate) fault: FaultId,
+    pub(crate) fault: FaultNumber,
     pub(crate) message: MessageId,
     /// Whether the next arrival of the message is delivered, and only a duplicate is held.
     pub(crate) needs_copy: bool,
@@ -109,7 +110,7 @@ impl Transport {
     }
 
     /// Returns the fault that is cutting the link, if any.
-    pub(crate) fn cut_by(&self, from: NodeId, to: NodeId) -> Option<FaultId> {
+    pub(crate) fn cut_by(&self, from: NodeId, to: NodeId) -> Option<FaultNumber> {
         self.network.partitioning_fault(from, to)
     }
 

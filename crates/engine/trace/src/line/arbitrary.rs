@@ -101,6 +101,7 @@ any! { source;
     for DiskFault: source.choose(&DiskFault::ALL);
     for EffectKind: source.choose(&DISK_KINDS.map(|(_, act, _)| act));
     for FaultKind: source.choose(&FaultKind::ALL);
+    for crate::FaultId: crate::FaultId::numbered(source.any());
     for InconclusiveCause: source.choose(&InconclusiveCause::ALL);
     for CrashKind: source.choose(&CrashKind::ALL);
     for Exemption: source.choose(&Exemption::ALL);

@@ -15,17 +15,18 @@ use squall_system::{
 
 use super::{KIND_NAMES, Number, Predicate, Query, QueryError};
 use crate::event::{CrashKind, Event, EventKind, Phase};
+use crate::subject::FaultId;
 use crate::text::{describe_event, format_time};
 
-/// The numbers of nodes, clients and planned faults in a run.
-#[derive(Clone, Copy, Debug, Default)]
+/// The nodes, clients and planned faults of a run.
+#[derive(Clone, Debug, Default)]
 pub struct RunSize {
     /// The number of nodes, including learners and spares.
     pub nodes: u64,
     /// The number of clients.
     pub clients: u64,
-    /// The number of planned faults.
-    pub faults: u64,
+    /// The IDs of the planned faults.
+    pub faults: Vec<FaultId>,
 }
 
 impl Query {
@@ -167,11 +168,11 @@ impl FilterAudit {
 
     /// Returns the reason why the filter could not have matched, if there is one.
     #[must_use]
-    pub fn why_unmatchable(&self, size: RunSize) -> Option<String> {
+    pub fn why_unmatchable(&self, size: &RunSize) -> Option<String> {
         self.doubts.iter().find_map(|test| self.objection(test, size))
     }
 
-    fn objection(&self, test: &Predicate, size: RunSize) -> Option<String> {
+    fn objection(&self, test: &Predicate, size: &RunSize) -> Option<String> {
         let lacks = |field: &str| {
             self.has_candidate.then(|| format!("none of the selected events has {field}"))
         };
@@ -183,7 +184,9 @@ impl FilterAudit {
             Predicate::Op(id) if id.client > size.clients => {
                 Some(format!("c{} does not exist", id.client))
             }
-            Predicate::Fault(id) if id > size.faults => Some(format!("fault f{id} does not exist")),
+            Predicate::Fault(id) if !size.faults.contains(&id) => {
+                Some(format!("fault {id} does not exist"))
+            }
             Predicate::Type(kind) if kind != MessageKind::Other && !self.classifies_messages => {
                 Some("the system reported no message types; try `name:`".to_owned())
             }
@@ -264,7 +267,7 @@ fn fixed_vocabulary_examples() -> Vec<EventKind> {
         all.extend(EffectKind::ALL.map(Some).map(|during| EventKind::Crash {
             node,
             how,
-            fault: Some(1),
+            fault: Some(FaultId::numbered(1)),
             during,
             lost_bytes: 2,
             torn_writes: 2,

@@ -36,7 +36,7 @@ pub(crate) struct InspectArgs {
     pub(crate) at: Option<String>,
     /// Explain WHAT, with the events that led to it. WHAT is a violation's signature or
     /// position (v2), an event number,
-    /// a fault (f3), a node (n2), a message (n1>n3#42), a log entry (n3@17) or an operation
+    /// a fault (f3 or fault:NAME), a node (n2), a message (n1>n3#42), a log entry (n3@17) or an operation
     /// (c2.5). Defaults to the first new violation.
     #[arg(
         long,

@@ -18,7 +18,7 @@ pub enum ExplainTarget {
     NthViolation(u64),
     /// The event with this sequence number.
     Event(u64),
-    /// A fault and its effects, written as `f3`.
+    /// A fault and its effects, written as `f3` or, for any ID, as `fault:add-n6`.
     Fault(FaultId),
     /// The final state of a node, written as `n2`.
     Node(NodeId),
@@ -40,7 +40,7 @@ impl ExplainTarget {
     /// A description of the syntax that [`parse`](Self::parse) accepts, for help and error
     /// messages.
     pub const TARGET_SYNTAX_HELP: &str = "`violation`, a signature (vote-persistence/forgotten), a violation's position (v2), \
-         an event (its seq), a fault (f3), a \
+         an event (its seq), a fault (f3 or fault:NAME), a \
          node (n2), a message (n1>n3#42), an entry (n3@17) or an operation (c2.5)";
 
     /// Parses a target, such as `n2` or `c2.5`.
@@ -55,10 +55,10 @@ impl ExplainTarget {
             ExplainTarget::Violation(Some(pattern))
         } else if let Some(seq) = parse_canonical_number(text) {
             ExplainTarget::Event(seq)
-        } else if let Some(number) = parse_prefixed_number(text, 'f')
-            && let Ok(fault) = FaultId::try_from(number)
-        {
-            ExplainTarget::Fault(fault)
+        } else if let Some(id) = text.strip_prefix("fault:") {
+            ExplainTarget::Fault(FaultId::new(id))
+        } else if is_default_fault_id(text) {
+            ExplainTarget::Fault(FaultId::new(text))
         } else if let Some(number) = parse_prefixed_number(text, 'v') {
             ExplainTarget::NthViolation(number)
         } else if let Some(node) = parse_prefixed_number(text, 'n') {
@@ -79,6 +79,12 @@ impl ExplainTarget {
     }
 }
 
+/// Returns whether `text` is an ID such as `f3`, or `f3-2` for the second repetition of that fault.
+fn is_default_fault_id(text: &str) -> bool {
+    let first = text.split('-').next().unwrap_or(text);
+    parse_prefixed_number(first, 'f').is_some()
+}
+
 /// Formats the target in the syntax that [`parse`](Self::parse) accepts.
 impl fmt::Display for ExplainTarget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -87,7 +93,8 @@ impl fmt::Display for ExplainTarget {
             ExplainTarget::Violation(Some(signature)) => write!(f, "{signature}"),
             ExplainTarget::NthViolation(number) => write!(f, "v{number}"),
             ExplainTarget::Event(seq) => write!(f, "{seq}"),
-            ExplainTarget::Fault(fault) => write!(f, "f{fault}"),
+            ExplainTarget::Fault(id) if is_default_fault_id(id.as_str()) => write!(f, "{id}"),
+            ExplainTarget::Fault(id) => write!(f, "fault:{id}"),
             ExplainTarget::Node(node) => write!(f, "n{node}"),
             ExplainTarget::Message(message) => write!(f, "{message}"),
             ExplainTarget::Entry(node, index) => write!(f, "n{node}@{index}"),

@@ -7,7 +7,9 @@ use squall_system::{
     EffectKind, EntryKind, HaltReason, MessageKind, NodeId, NodeSet, Op, Output, RaftEvent,
     ReadPath, RequestId, Role,
 };
-use squall_trace::{CrashKind, DropReason, Event, EventKind, FaultKind, MessageId};
+use squall_trace::{
+    CrashKind, DropReason, Event, EventKind, FaultId, FaultKind, MessageId, NO_FAULT,
+};
 
 pub(crate) struct Script {
     tracker: CoverageTracker,
@@ -122,7 +124,14 @@ impl Script {
     ) -> Script {
         let how = CrashKind::Power;
         let during = EffectKind::named(during);
-        self.event(EventKind::Crash { node, how, fault: Some(1), during, lost_bytes, torn_writes })
+        self.event(EventKind::Crash {
+            node,
+            how,
+            fault: Some(FaultId::numbered(1)),
+            during,
+            lost_bytes,
+            torn_writes,
+        })
     }
 
     pub(crate) fn halt(self, node: NodeId, reason: HaltReason) -> Script {
@@ -174,11 +183,15 @@ impl Script {
     }
 
     pub(crate) fn begin(self, kind: FaultKind) -> Script {
-        self.event(EventKind::FaultStart { fault: 1, kind, detail: Box::default() })
+        self.event(EventKind::FaultStart {
+            fault: FaultId::numbered(1),
+            kind,
+            detail: Box::default(),
+        })
     }
 
     pub(crate) fn end(self, kind: FaultKind) -> Script {
-        self.event(EventKind::FaultEnd { fault: 1, kind })
+        self.event(EventKind::FaultEnd { fault: FaultId::numbered(1), kind })
     }
 
     pub(crate) fn send_snapshot(self, node: NodeId, to: NodeId) -> Script {
@@ -199,7 +212,7 @@ impl Script {
 
     pub(crate) fn lose(self, kind: MessageKind, why: DropReason) -> Script {
         let message = MessageId { from: 1, to: 2, number: 1 };
-        self.event(EventKind::Drop { message, kind, name: None, why, fault: 0 })
+        self.event(EventKind::Drop { message, kind, name: None, why, fault: NO_FAULT })
     }
 
     pub(crate) fn double(self, kind: MessageKind) -> Script {

@@ -4,7 +4,7 @@
 use squall_history::linearizability::SearchLimits;
 use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{DiskFault, Op, Output, RaftEvent, ReadPath};
-use squall_trace::{DiskContents, EventKind, Phase, Verdict};
+use squall_trace::{DiskContents, EventKind, FaultId, Phase, Verdict};
 
 use super::run::Run;
 
@@ -139,7 +139,13 @@ fn recovered_entries_match_persisted_ones() {
 fn node_with_damaged_disk_is_exempt() {
     let lost_by = |what| {
         let mut run = three_entries(3);
-        run.event(EventKind::DiskFault { node: 1, fault: 1, what, path: "wal".into(), bytes: 0 });
+        run.event(EventKind::DiskFault {
+            node: 1,
+            fault: FaultId::numbered(1),
+            what,
+            path: "wal".into(),
+            bytes: 0,
+        });
         restart(&mut run, 2);
         run
     };
@@ -301,7 +307,13 @@ fn write_may_survive_only_on_a_removed_node_if_a_fault_corrupted_a_voter() {
             run.append(node, 2, 1).sync(node, 2);
         }
         run.commit(1, 2).conf(1, 2, &[2, 3], &[]);
-        run.event(EventKind::DiskFault { node: 2, fault: 1, what, path: "wal".into(), bytes: 0 });
+        run.event(EventKind::DiskFault {
+            node: 2,
+            fault: FaultId::numbered(1),
+            what,
+            path: "wal".into(),
+            bytes: 0,
+        });
         let found = DiskContents { refused: Some("damaged".into()), ..DiskContents::default() };
         run.final_disk(1, removed_disk).final_disk(3, &[]);
         run.event(EventKind::DiskContents { node: 2, found: Box::new(found) });
@@ -325,7 +337,13 @@ fn write_after_a_configuration_entry_may_survive_only_on_a_removed_node() {
     }
     run.commit(1, 3).conf(1, 2, &[2, 3], &[]);
     let what = DiskFault::Misdirect;
-    run.event(EventKind::DiskFault { node: 2, fault: 1, what, path: "wal".into(), bytes: 0 });
+    run.event(EventKind::DiskFault {
+        node: 2,
+        fault: FaultId::numbered(1),
+        what,
+        path: "wal".into(),
+        bytes: 0,
+    });
     let found = DiskContents { refused: Some("damaged".into()), ..DiskContents::default() };
     run.final_disk(1, &[(1, 101), (1, 201), (1, 301)]).final_disk(3, &[]);
     run.event(EventKind::DiskContents { node: 2, found: Box::new(found) });
@@ -358,7 +376,13 @@ fn wiped_node_is_a_new_node_if_it_was_removed_while_it_was_down() {
         run.append(1, 1, 1).sync(1, 1).append(2, 1, 1).sync(2, 1);
         run.commit(1, 1).conf(1, 1, voters, &[]);
         let what = DiskFault::Wipe;
-        run.event(EventKind::DiskFault { node: 3, fault: 1, what, path: "".into(), bytes: 0 });
+        run.event(EventKind::DiskFault {
+            node: 3,
+            fault: FaultId::numbered(1),
+            what,
+            path: "".into(),
+            bytes: 0,
+        });
         run.start(3).recover(3, 0, 0);
         run.checker.violations().iter().map(|found| found.signature.to_string()).collect::<Vec<_>>()
     };
@@ -391,7 +415,13 @@ fn corrupted_voter_only_counts_as_a_holder_of_the_entries_that_it_had_stored() {
         let mut run = committed_run();
         run.sync(2, last_index);
         let what = DiskFault::Unreadable;
-        run.event(EventKind::DiskFault { node: 2, fault: 1, what, path: "wal".into(), bytes: 0 });
+        run.event(EventKind::DiskFault {
+            node: 2,
+            fault: FaultId::numbered(1),
+            what,
+            path: "wal".into(),
+            bytes: 0,
+        });
         let found = DiskContents { refused: Some("damaged".into()), ..DiskContents::default() };
         run.final_disk(1, &[(1, 101)]).final_disk(3, &[]);
         run.event(EventKind::DiskContents { node: 2, found: Box::new(found) });

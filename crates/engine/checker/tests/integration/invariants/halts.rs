@@ -6,7 +6,7 @@ use squall_system::{
     AdminRequest, ConfChange, ConfTransition, ConfigOverrides, HaltReason, NodeId, NodeSet,
 };
 use squall_trace::{
-    AppliedExemption, EventKind, Exemption, FaultDetail, FaultKind, SystemContract,
+    AppliedExemption, EventKind, Exemption, FaultDetail, FaultId, FaultKind, SystemContract,
 };
 
 use super::run::Run;
@@ -96,7 +96,7 @@ fn forced() -> Run {
 
     let mut run = Run::new();
     run.event(EventKind::FaultStart {
-        fault: 1,
+        fault: FaultId::numbered(1),
         kind: FaultKind::Restart,
         detail: Box::new(detail),
     });

@@ -23,7 +23,7 @@ use squall_history::linearizability::SearchLimits;
 use squall_system::{
     HaltReason, MessageKind, MessageSummary, RaftEvent, RaftEventKind, RaftEventKinds, ReadPath,
 };
-use squall_trace::{AppliedExemption, EventKind, Exemption, MessageId, PanicInfo, Phase};
+use squall_trace::{AppliedExemption, EventKind, Exemption, FaultId, MessageId, PanicInfo, Phase};
 
 #[test]
 fn at_most_one_leader_per_term() {
@@ -373,7 +373,7 @@ fn halt_needs_an_event_that_supports_its_reason() {
 
     let fault = |kind: FaultKind, how: &'static str, node| {
         let detail = Box::new(FaultDetail::for_nodes(how, [node].into_iter().collect()));
-        EventKind::FaultStart { fault: 1, kind, detail }
+        EventKind::FaultStart { fault: FaultId::numbered(1), kind, detail }
     };
     let remove = |node| {
         let changes = vec![ConfChange::Remove(node)];

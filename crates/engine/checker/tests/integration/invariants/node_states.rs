@@ -3,7 +3,7 @@
 use squall_checker::NodeState::{self, Damaged, Joining, Member, Removed};
 use squall_history::OpId;
 use squall_system::{ConfChange, DiskFault, EffectKind, MessageKind, NodeId, Op};
-use squall_trace::{EventKind, Exemption, MessageId, Phase, ReplyKind};
+use squall_trace::{EventKind, Exemption, FaultId, MessageId, Phase, ReplyKind};
 
 use super::run::Run;
 
@@ -13,7 +13,13 @@ impl Run {
     }
 
     fn damage(&mut self, node: NodeId, what: DiskFault) -> &mut Self {
-        self.event(EventKind::DiskFault { node, fault: 1, what, path: "wal".into(), bytes: 1 })
+        self.event(EventKind::DiskFault {
+            node,
+            fault: FaultId::numbered(1),
+            what,
+            path: "wal".into(),
+            bytes: 1,
+        })
     }
 
     fn read_damage(&mut self, node: NodeId, mapped: bool) -> &mut Self {

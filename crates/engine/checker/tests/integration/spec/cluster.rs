@@ -7,7 +7,7 @@ use squall_system::{
     Contract, EffectKind, EntryKind, MessageKind, MessageSummary, Nanos, NodeId, NodeSet, Op,
     PortableSettings, RaftEvent, RaftEventKinds, ReadPath, RestartContract, Role, SettingsSupport,
 };
-use squall_trace::{Event, EventKind, FaultDetail, FaultKind, MessageId};
+use squall_trace::{Event, EventKind, FaultDetail, FaultId, FaultKind, MessageId};
 
 /// The contract of a system to which every rule applies.
 pub(super) const STRICT: Contract = Contract {
@@ -137,11 +137,11 @@ impl Cluster {
         detail: FaultDetail,
     ) -> &mut Self {
         let detail = Box::new(FaultDetail { nodes: set(&[node]), ..detail });
-        self.event(0, EventKind::FaultStart { fault: 1, kind, detail })
+        self.event(0, EventKind::FaultStart { fault: FaultId::numbered(1), kind, detail })
     }
 
     pub(super) fn end_fault(&mut self, kind: FaultKind) -> &mut Self {
-        self.event(0, EventKind::FaultEnd { fault: 1, kind })
+        self.event(0, EventKind::FaultEnd { fault: FaultId::numbered(1), kind })
     }
 
     /// Sends a message that is lost.

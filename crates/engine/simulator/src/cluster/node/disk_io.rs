@@ -4,11 +4,11 @@
 use std::ops::ControlFlow;
 
 use squall_system::{DiskFailure, Effect, FileEffect, Input};
-use squall_trace::FaultId;
 
 use super::{SimNode, iteration_stream};
 use crate::cluster::submissions::SubmissionStep;
 use crate::erased::Message;
+use crate::plan::FaultNumber;
 use crate::world::{ScheduledNodeEvent, World};
 
 impl SimNode {
@@ -56,7 +56,7 @@ impl SimNode {
 
     /// Records a trace event for each fault that the disk has injected since the last call. Events
     /// that have no fault ID of their own are given the ID `number`.
-    pub(crate) fn record_disk_faults(&mut self, world: &mut World<'_>, number: FaultId) {
+    pub(crate) fn record_disk_faults(&mut self, world: &mut World<'_>, number: FaultNumber) {
         self.storage.record_faults(world, number, self.cause);
     }
 

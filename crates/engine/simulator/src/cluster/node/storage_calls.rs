@@ -7,9 +7,10 @@
 use std::ops::ControlFlow;
 
 use squall_system::{CallStage, Effect};
-use squall_trace::{EventKind, FaultId, NO_FAULT};
+use squall_trace::EventKind;
 
 use super::SimNode;
+use crate::plan::{FaultNumber, UNPLANNED};
 use crate::protocol::{MAX_OPEN_CALLS, ProtocolError};
 use crate::world::{ScheduledNodeEvent, World};
 
@@ -19,7 +20,7 @@ pub(super) struct OpenCall {
     /// The sequence number of the `storage.call` event.
     seq: u64,
     /// The faults that must not outlast the call.
-    faults: Vec<FaultId>,
+    faults: Vec<FaultNumber>,
 }
 
 impl SimNode {
@@ -85,7 +86,7 @@ impl SimNode {
 
         // A read is not an effect, so its failure has not been recorded yet.
         if self.disk().has_injected_faults() {
-            self.record_disk_faults(world, NO_FAULT);
+            self.record_disk_faults(world, UNPLANNED);
         }
 
         // This is the last moment for a crash that is confined to the call.
@@ -119,7 +120,7 @@ impl SimNode {
     }
 
     /// Confines `fault` to the call that began in the event `seq`, if this node is still inside it.
-    pub(crate) fn confine_to_call(&mut self, seq: u64, fault: FaultId) {
+    pub(crate) fn confine_to_call(&mut self, seq: u64, fault: FaultNumber) {
         if let Some(call) = self.open_calls.iter_mut().find(|call| call.seq == seq) {
             call.faults.push(fault);
         }

@@ -12,12 +12,13 @@ use squall_scenario::{CrashMode, EffectStage};
 use squall_system::diagnostics::format_truncated;
 use squall_system::panics::Panic;
 use squall_system::{DiskError, DiskFault, Effect, EffectKind, Halt, HaltReason, Input, Nanos};
-use squall_trace::{AppliedExemption, CrashKind, Event, EventKind, Exemption, FaultId, NO_FAULT};
+use squall_trace::{AppliedExemption, CrashKind, Event, EventKind, Exemption, NO_FAULT};
 
 use super::{NodeLifecycle, SimNode, iteration_stream};
 use crate::cluster::crashes::{ArmedCrash, Stopping};
 use crate::erased::Message;
 use crate::operator::ThreadPanic;
+use crate::plan::{FaultNumber, UNPLANNED};
 use crate::protocol::{self, ProtocolError};
 use crate::world::phase::Phase;
 use crate::world::{ScheduledEvent, ScheduledNodeEvent, World};
@@ -40,7 +41,7 @@ impl SimNode {
         &mut self,
         world: &mut World<'_>,
         how: CrashMode,
-        number: FaultId,
+        number: FaultNumber,
         downtime: Nanos,
         cause: u64,
     ) {
@@ -65,7 +66,7 @@ impl SimNode {
         &mut self,
         world: &mut World<'_>,
         how: CrashMode,
-        fault: Option<FaultId>,
+        fault: Option<FaultNumber>,
         downtime: Nanos,
     ) {
         assert!(self.is_up(), "n{} is not up", self.id);
@@ -149,7 +150,7 @@ impl SimNode {
     }
 
     /// Kills the node if it is running, and prevents it from ever starting again.
-    pub(crate) fn destroy(&mut self, world: &mut World<'_>, fault: FaultId) {
+    pub(crate) fn destroy(&mut self, world: &mut World<'_>, fault: FaultNumber) {
         if self.is_up() {
             self.terminate(world, CrashMode::Kill, Some(fault), None);
         }
@@ -162,7 +163,7 @@ impl SimNode {
         &mut self,
         world: &mut World<'_>,
         how: CrashMode,
-        fault: Option<FaultId>,
+        fault: Option<FaultNumber>,
         during: Option<EffectKind>,
     ) {
         self.clear();
@@ -186,7 +187,9 @@ impl SimNode {
             EventKind::Crash {
                 node: self.id,
                 how: kind,
-                fault,
+                fault: fault
+                    .filter(|number| *number != UNPLANNED)
+                    .map(|number| world.fault_id(number)),
                 during,
                 lost_bytes: loss.lost_bytes,
                 torn_writes: loss.torn_writes,
@@ -205,7 +208,7 @@ impl SimNode {
     ///
     /// If the fault has not taken the node down yet, its pending crash is cancelled. If a graceful
     /// stop is in progress, the node restarts as soon as it exits.
-    pub(crate) fn end_downtime(&mut self, fault: FaultId, cause: u64) {
+    pub(crate) fn end_downtime(&mut self, fault: FaultNumber, cause: u64) {
         self.crashes.cancel(fault);
         if self.lifecycle == NodeLifecycle::Down {
             self.cause = cause;

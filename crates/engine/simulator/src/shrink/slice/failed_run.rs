@@ -202,24 +202,25 @@ fn operations(events: &[Event], violation: &Violation, end: Nanos) -> Vec<Operat
     operations
 }
 
-fn has_stalled(events: &[Event], number: FaultId) -> bool {
+fn has_stalled(events: &[Event], id: FaultId) -> bool {
     let mut kinds = events.iter().map(|event| &event.kind);
-    kinds.any(|kind| matches!(kind, EventKind::ThreadStall { fault, .. } if *fault == number))
+    kinds.any(|kind| matches!(kind, EventKind::ThreadStall { fault, .. } if *fault == id))
 }
 
 fn suspects(scenario: &Scenario, events: &[Event], end: Nanos) -> Vec<Suspect> {
-    let crashed_at = |number: FaultId| {
-        let is_own = |event: &&Event| matches!(event.kind, EventKind::Crash { fault, .. } if fault == Some(number));
+    let crashed_at = |id: FaultId| {
+        let is_own = |event: &&Event| matches!(event.kind, EventKind::Crash { fault, .. } if fault == Some(id));
         events.iter().find(is_own).map(|crash| crash.at)
     };
 
     let mut injected = pin::observe_faults(|observer| events.iter().for_each(observer));
     let mut suspects = Vec::new();
-    for (number, planned) in (1..).zip(&scenario.faults) {
-        let Some(observed) = injected.remove(&number) else { continue };
+    for planned in &scenario.faults {
+        let id = planned.event_id();
+        let Some(observed) = injected.remove(&id) else { continue };
         let struck_at = match planned.fault {
-            Fault::Crash(Crash { point: CrashPoint::Effect { .. }, .. }) => crashed_at(number),
-            Fault::ThreadStall(_) => has_stalled(events, number).then_some(observed.at),
+            Fault::Crash(Crash { point: CrashPoint::Effect { .. }, .. }) => crashed_at(id),
+            Fault::ThreadStall(_) => has_stalled(events, id).then_some(observed.at),
             _ => Some(observed.at),
         };
         let Some(struck_at) = struck_at else { continue };

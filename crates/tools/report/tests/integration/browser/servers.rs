@@ -33,6 +33,7 @@ fn send_packets(trace: &mut TraceBuilder) {
 }
 
 fn begin_crash(trace: &mut TraceBuilder, fault: u32, detail: FaultDetail) {
+    let fault = squall_trace::FaultId::numbered(fault);
     trace.add(EventKind::FaultStart { fault, kind: FaultKind::Crash, detail: Box::new(detail) });
 }
 

@@ -7,7 +7,7 @@ use squall_system::{
     Output, RaftEvent, ReadPath, Role,
 };
 use squall_trace::{
-    CrashKind, DropReason, Event, EventKind, MessageId, ReplyKind, Signature, Violation,
+    CrashKind, DropReason, Event, EventKind, MessageId, NO_FAULT, ReplyKind, Signature, Violation,
 };
 
 /// Builds a trace in which events are one millisecond apart.
@@ -137,7 +137,13 @@ impl TraceBuilder {
     }
 
     pub(crate) fn disk_fault(&mut self, node: NodeId, what: DiskFault) -> u64 {
-        self.add(EventKind::DiskFault { node, what, fault: 0, path: "wal/1.wal".into(), bytes: 1 })
+        self.add(EventKind::DiskFault {
+            node,
+            what,
+            fault: NO_FAULT,
+            path: "wal/1.wal".into(),
+            bytes: 1,
+        })
     }
 
     pub(crate) fn crash(&mut self, node: NodeId, how: CrashKind) -> u64 {
@@ -199,7 +205,7 @@ impl TraceBuilder {
     pub(crate) fn lose(&mut self, message: MessageId, kind: MessageKind) -> u64 {
         self.add_outcome(
             message,
-            EventKind::Drop { message, kind, name: None, why: DropReason::Loss, fault: 0 },
+            EventKind::Drop { message, kind, name: None, why: DropReason::Loss, fault: NO_FAULT },
         )
     }
 

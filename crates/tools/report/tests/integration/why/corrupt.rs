@@ -6,7 +6,7 @@ use squall_report::why::{ExplainTarget, explain_failure};
 use squall_system::{
     DiskFault, EffectKind, HaltReason, MessageKind, Op, RaftEvent, ReadPath, Role,
 };
-use squall_trace::{CrashKind, Event, EventKind};
+use squall_trace::{CrashKind, Event, EventKind, NO_FAULT};
 
 use crate::why::builder::{TraceBuilder, request};
 
@@ -81,8 +81,11 @@ const CHECKS: [&str; 24] = [
 /// Returns everything in `events` that can be explained, such as events, nodes, messages,
 /// operations and violations.
 fn targets(events: &[Event]) -> Vec<ExplainTarget> {
-    let mut targets =
-        vec![ExplainTarget::Violation(None), ExplainTarget::Entry(1, 1), ExplainTarget::Fault(0)];
+    let mut targets = vec![
+        ExplainTarget::Violation(None),
+        ExplainTarget::Entry(1, 1),
+        ExplainTarget::Fault(NO_FAULT),
+    ];
     for event in events {
         targets.push(ExplainTarget::Event(event.seq));
         let about = event.kind.subject();
@@ -116,7 +119,7 @@ fn every_target_can_be_explained() {
     let events = everything();
     for target in targets(&events) {
         let found = explain_failure(&events, &target);
-        assert!(found.is_ok() || target == ExplainTarget::Fault(0), "{target}: {found:?}");
+        assert!(found.is_ok() || target == ExplainTarget::Fault(NO_FAULT), "{target}: {found:?}");
     }
 }
 

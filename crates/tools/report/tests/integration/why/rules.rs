@@ -6,7 +6,7 @@ use squall_system::{
     DiskFault, EffectKind, HaltReason, MessageKind, MessageSummary, NodeSet, Op, RaftEvent,
     ReadPath, Role,
 };
-use squall_trace::{CrashKind, EventKind, MessageId, PanicInfo, Phase, ReplyKind};
+use squall_trace::{CrashKind, EventKind, FaultId, MessageId, PanicInfo, Phase, ReplyKind};
 
 use crate::why::builder::{TraceBuilder, request};
 use crate::why::views::stuck;
@@ -105,7 +105,7 @@ fn failed_recovery(script: &str, complaint: &str) -> Vec<&'static str> {
                 let what = squall_system::DiskFault::SyncDrops;
                 trace.add(EventKind::DiskFault {
                     node: 1,
-                    fault: 1,
+                    fault: FaultId::numbered(1),
                     what,
                     path: path.into(),
                     bytes: 1,
@@ -444,7 +444,7 @@ fn targets_round_trip_through_text() {
             Ok(text.to_owned())
         );
     }
-    for text in ["", "x", "n", "n1>n3", "n1@x", "f99999999999", "c2", "-1"] {
+    for text in ["", "x", "n", "n1>n3", "n1@x", "f", "c2", "-1"] {
         let problem = ExplainTarget::parse(text).expect_err(text).to_string();
         assert!(problem.contains("n1>n3#42"), "{problem}");
     }

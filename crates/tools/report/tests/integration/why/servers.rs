@@ -4,7 +4,7 @@ use squall_history::{OpId, Outcome};
 use squall_report::why::Explanation;
 use squall_system::{DiskFault, EffectKind, HaltReason, Op, Output, RaftEvent, ReadPath, Role};
 use squall_trace::{
-    CrashKind, EventKind, FaultKind, ReplyKind, Signature, SystemContract, Violation,
+    CrashKind, EventKind, FaultId, FaultKind, ReplyKind, Signature, SystemContract, Violation,
 };
 
 use crate::why::builder::TraceBuilder;
@@ -376,13 +376,16 @@ fn exit_during_recovery_shows_a_thread_that_was_stalled_at_the_crash() {
         trace.add(EventKind::Ready { node: 1 });
         trace.add(EventKind::ThreadStall {
             node: 1,
-            fault: 1,
+            fault: FaultId::numbered(1),
             thread: 7,
             call: "openat".into(),
             path: "epoch.tmp".into(),
         });
         if has_resumed {
-            trace.add(EventKind::FaultEnd { fault: 1, kind: FaultKind::ThreadStall });
+            trace.add(EventKind::FaultEnd {
+                fault: FaultId::numbered(1),
+                kind: FaultKind::ThreadStall,
+            });
         }
 
         trace.crash(1, CrashKind::Kill);

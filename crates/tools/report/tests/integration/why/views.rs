@@ -9,7 +9,8 @@ use squall_system::{
 };
 use squall_trace::text::STACKS_TARGET;
 use squall_trace::{
-    CrashKind, EventKind, FaultDetail, FaultKind, MessageId, ReplyKind, Signature, Violation,
+    CrashKind, EventKind, FaultDetail, FaultId, FaultKind, MessageId, ReplyKind, Signature,
+    Violation,
 };
 
 use crate::why::builder::TraceBuilder;
@@ -482,8 +483,11 @@ fn partition_is_only_shown_for_a_node_that_it_cuts_off() {
         let detail = Box::new(FaultDetail { links, ..FaultDetail::default() });
 
         trace.invoke(op(1), put("x"), 1);
-        let fault =
-            trace.add(EventKind::FaultStart { fault: 1, kind: FaultKind::Partition, detail });
+        let fault = trace.add(EventKind::FaultStart {
+            fault: FaultId::numbered(1),
+            kind: FaultKind::Partition,
+            detail,
+        });
         let timer = trace.add(EventKind::Timer { node: 1, timer: "tick".into() });
         trace.because(timer);
         trace.respond(op(1), 1, ReadPath::Log, 0);
