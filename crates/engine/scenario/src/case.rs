@@ -5,12 +5,12 @@
 //! failing run is saved, its random faults are replaced by an explicit list.
 //!
 //! ```toml
-//! squall-case = "1.2"
+//! squall-case = "1.3"
 //! title = "A partitioned follower serves a stale read"
 //! expect = { verdict = "fail", signatures = ["linearizable/stale-read"] }
 //! seed = 3
 //! origin = { scenario = "partitions", set = ["cluster.nodes=3"] }
-//! failure-rate = { failed = 10, seeds = 23, actions = 1 }
+//! failure-rate = { of = "case", failed = 10, seeds = 23, actions = 1 }
 //! recorded = { squall = "0.1.0", system = "raft-rs 0.7.0", hash = "d90420086854", events = 65957 }
 //!
 //! name = "stale-read"
@@ -26,8 +26,11 @@
 //!   key, they are optional by default, because the saved run may have failed before all of them
 //!   started.
 //! * `origin` and `theme` identify the sweep that found the failure.
-//! * `failure-rate` says how many other seeds failed while the bug was present, and under which
-//!   conditions. It determines how many seeds verify the case, and which of them count.
+//! * `failure-rate` says how many other seeds of the case's [guard](GuardKind) failed while the bug
+//!   was present, and under which conditions. It determines how many seeds verify the case, and which
+//!   of them count.
+//! * `[full-run]` and `[origin-copy]` are scenarios of their own, for the guards other than the case
+//!   itself. They take the system, the injected bug and the expectation from the case.
 //! * A case that must pass can also state the conditions that it guards: the coverage points in
 //!   `[require]`, and the checks in `expect.checks`. If its run stops reaching them, passing no
 //!   longer shows that the bug is absent.
@@ -45,7 +48,10 @@ use crate::syntax::quantity::write_seed;
 
 /// The version of the case format that is written. The parser accepts any version with the same
 /// major number.
-pub const CASE_VERSION: &str = "1.2";
+pub const CASE_VERSION: &str = "1.3";
+
+/// The name of the known failure in which a case lists the other failures of its run.
+pub const OTHER_FAILURES: &str = "seen-with-this-bug";
 
 /// A saved run: a scenario, a seed and the expected verdict.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,13 +68,53 @@ pub struct Case {
     pub origin: Option<CaseOrigin>,
     /// The share of other seeds that had the case's failure, if it has been measured.
     pub failure_rate: Option<FailureRate>,
+    /// The settings and faults of the run that the case was shrunk from.
+    pub full_run: Option<Scenario>,
+    /// The origin as it was when the case was saved, which later changes to that scenario leave intact.
+    pub origin_copy: Option<Scenario>,
     /// Metadata about the run that the case was saved from.
     pub recorded: Option<CaseRecording>,
 }
 
-/// The result of running a case with other seeds while its bug was present.
+/// A scenario whose seeds can lead back to a case's bug. The variants are in order of cost.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum GuardKind {
+    /// The case itself.
+    Case,
+    /// The run that the case was shrunk from.
+    FullRun,
+    /// The scenario that found the bug.
+    Origin,
+}
+
+impl GuardKind {
+    /// Every kind, starting with the cheapest.
+    pub const ALL: [GuardKind; 3] = [GuardKind::Case, GuardKind::FullRun, GuardKind::Origin];
+
+    /// Returns the value of `failure-rate.of` that selects this kind.
+    #[must_use]
+    pub fn name(self) -> &'static str {
+        match self {
+            GuardKind::Case => "case",
+            GuardKind::FullRun => "full-run",
+            GuardKind::Origin => "origin",
+        }
+    }
+}
+
+/// Formats the kind as a noun phrase, such as "the full run".
+impl fmt::Display for GuardKind {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "the {}", self.name().replace('-', " "))
+    }
+}
+
+/// The result of running a case's guard with other seeds while the bug was present.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FailureRate {
+    /// The guard that failed most often for its cost. Without one, as in format 1.2, only the case
+    /// itself was measured.
+    pub of: Option<GuardKind>,
     /// The number of seeds that had the case's failure. It is at most `seeds`.
     pub failed: u64,
     /// The number of seeds that were run.
@@ -76,14 +122,25 @@ pub struct FailureRate {
     /// The fewest faults and scripted operations that took place in a seed that failed. A run with
     /// fewer has not tested the case, so its pass is no evidence of a fix.
     pub actions: u64,
-    /// The exemptions that applied in the seeds that failed. A pass with any other is no evidence of
-    /// a fix.
+    /// The exemptions that applied in the seeds. A pass with any other is no evidence of a fix.
     pub exemptions: BTreeSet<Exemption>,
+}
+
+impl FailureRate {
+    /// Returns the guard whose seeds were measured.
+    #[must_use]
+    pub fn guard(&self) -> GuardKind {
+        self.of.unwrap_or(GuardKind::Case)
+    }
 }
 
 impl fmt::Display for FailureRate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{} of {} other seeds", self.failed, self.seeds)
+        write!(f, "{} of {} other seeds", self.failed, self.seeds)?;
+        match self.guard() {
+            GuardKind::Case => Ok(()),
+            guard => write!(f, " of {guard}"),
+        }
     }
 }
 
@@ -161,8 +218,30 @@ impl Case {
             seed,
             origin: None,
             failure_rate: None,
+            full_run: None,
+            origin_copy: None,
             recorded: Some(recorded),
         }
+    }
+
+    /// Shortens the message of a violation to a title of one line.
+    #[must_use]
+    pub fn title_from(message: &str) -> String {
+        // A server's message often ends with its cause, after a long log line.
+        const MAX_CHARS: usize = 320;
+
+        let line = Vec::from_iter(message.split_whitespace()).join(" ");
+        if line.chars().count() <= MAX_CHARS {
+            return line;
+        }
+        line.chars().take(MAX_CHARS - 2).chain("..".chars()).collect()
+    }
+
+    /// Returns `true` if the case has a guard, or was saved to have one. A handwritten case has none,
+    /// and neither has one in a format before 1.3.
+    #[must_use]
+    pub fn has_guard(&self) -> bool {
+        self.full_run.is_some() || self.failure_rate.as_ref().is_some_and(|rate| rate.of.is_some())
     }
 
     /// Serializes the case as TOML that [`crate::parse_case`] reads back unchanged.
@@ -191,8 +270,11 @@ impl Case {
             }
             write_key(&mut out, "origin", &origin);
         }
-        if let Some(FailureRate { failed, seeds, actions, exemptions }) = &self.failure_rate {
+        if let Some(FailureRate { of, failed, seeds, actions, exemptions }) = &self.failure_rate {
             let mut rate = serde_json::json!({ "failed": failed, "seeds": seeds });
+            if let Some(guard) = of {
+                rate["of"] = guard.name().into();
+            }
             if *actions > 0 {
                 rate["actions"] = (*actions).into();
             }
@@ -212,58 +294,79 @@ impl Case {
             write_key(&mut out, "about", &self.scenario.description.as_str().into());
         }
 
-        self.write_options(&mut out, &document);
-        self.write_entries(&mut out, &document);
-        out
-    }
-
-    /// Writes the top-level values and the tables of `document` that differ from their defaults.
-    fn write_options(&self, out: &mut String, document: &Value) {
-        const WRITTEN_SEPARATELY: [&str; 9] =
-            ["name", "about", "expect", "op", "draw", "swarm", "fault", "assert", "failure"];
-
-        // The defaults of these limits depend on the length of the fault phase.
-        let mut defaults = Scenario::default();
-        defaults.limits.events_max = Limits::default_events_max(self.scenario.limits.duration);
-        defaults.limits.steps_max = Limits::default_steps_max(self.scenario.limits.duration);
-
-        let defaults = defaults.to_json_document();
-        let document = document.as_object().expect("a scenario serializes to a table");
-        let changed = document.iter().filter(|(key, value)| {
-            !WRITTEN_SEPARATELY.contains(&key.as_str()) && defaults.get(key) != Some(value)
-        });
-
-        // TOML requires top-level values to precede the first table.
-        for (key, value) in changed.clone() {
-            if !value.is_object() {
-                write_key(out, key, value);
-            }
-        }
-        if self.scenario.swarm.is_empty() && self.scenario.faults.is_empty() {
-            out.push_str("fault = []\n");
-        }
-
-        for (key, value) in changed {
-            if let Value::Object(fields) = value {
-                write_table(out, key, fields, &defaults[key]);
-            }
-        }
-    }
-
-    /// Writes the arrays of tables in `document`, such as `[[op]]` and `[[fault]]`.
-    fn write_entries(&self, out: &mut String, document: &Value) {
-        let mut operations = document["op"].clone();
         if self.recorded.is_some() {
             // The operations of a recorded case are implicitly optional.
-            let entries = operations.as_array_mut().into_iter().flatten();
+            let entries = document["op"].as_array_mut().into_iter().flatten();
             entries.filter_map(Value::as_object_mut).for_each(|op| drop(op.remove("optional")));
         }
-        write_table_array(out, "op", &operations);
+        write_scenario(&mut out, "", &self.scenario, &document);
 
-        for name in ["draw", "swarm", "fault", "assert", "failure"] {
-            if let Some(entries) = document.get(name) {
-                write_table_array(out, name, entries);
+        // The guards come last, because they are long, and not meant to be read.
+        for (key, guard) in [("full-run", &self.full_run), ("origin-copy", &self.origin_copy)] {
+            if let Some(guard) = guard {
+                write_guard(&mut out, key, guard);
             }
+        }
+        out
+    }
+}
+
+/// Writes `guard` as the table `key`, without the keys that it takes from its case.
+fn write_guard(out: &mut String, key: &str, guard: &Scenario) {
+    out.push_str("\n# Squall runs seeds of this scenario to see whether the bug is back.\n");
+    writeln!(out, "[{key}]").expect("writing to a String cannot fail");
+    write_key(out, "name", &guard.name.as_str().into());
+
+    let guard = Scenario {
+        sut: None,
+        injected_bug: None,
+        expect: Expectation::default(),
+        required_coverage: Vec::new(),
+        ..guard.clone()
+    };
+    let document = guard.to_json_document();
+    if guard.recovery.max.is_some() {
+        write_key(out, "expect", &document["expect"]);
+    }
+    write_scenario(out, &format!("{key}."), &guard, &document);
+}
+
+/// Writes the values and tables in the `document` of a scenario that differ from their defaults. The
+/// name of each table starts with `prefix`.
+fn write_scenario(out: &mut String, prefix: &str, scenario: &Scenario, document: &Value) {
+    const HEAD: [&str; 3] = ["name", "about", "expect"];
+    const TABLE_ARRAYS: [&str; 6] = ["op", "draw", "swarm", "fault", "assert", "failure"];
+
+    // The defaults of these limits depend on the length of the fault phase.
+    let mut defaults = Scenario::default();
+    defaults.limits.events_max = Limits::default_events_max(scenario.limits.duration);
+    defaults.limits.steps_max = Limits::default_steps_max(scenario.limits.duration);
+
+    let defaults = defaults.to_json_document();
+    let fields = document.as_object().expect("a scenario serializes to a table");
+    let changed = fields.iter().filter(|(key, value)| {
+        let is_separate = HEAD.contains(&key.as_str()) || TABLE_ARRAYS.contains(&key.as_str());
+        !is_separate && defaults.get(key) != Some(value)
+    });
+
+    // TOML requires top-level values to precede the first table.
+    for (key, value) in changed.clone() {
+        if !value.is_object() {
+            write_key(out, key, value);
+        }
+    }
+    if scenario.swarm.is_empty() && scenario.faults.is_empty() {
+        out.push_str("fault = []\n");
+    }
+
+    for (key, value) in changed {
+        if let Value::Object(fields) = value {
+            write_table(out, &format!("{prefix}{key}"), fields, &defaults[key]);
+        }
+    }
+    for key in TABLE_ARRAYS {
+        if let Some(entries) = document.get(key) {
+            write_table_array(out, &format!("{prefix}{key}"), entries);
         }
     }
 }

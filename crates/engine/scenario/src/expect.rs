@@ -42,6 +42,12 @@ impl Expectation {
         self.signatures.iter().any(|pattern| pattern.same_failure().matches(signature))
     }
 
+    /// Returns `true` if `pattern` could match one of the failures that the test is about.
+    #[must_use]
+    pub fn overlaps(&self, pattern: &SignaturePattern) -> bool {
+        self.signatures.iter().any(|bug| pattern.same_failure().covers(bug) || bug.covers(pattern))
+    }
+
     /// Returns the check that the first signature belongs to.
     #[must_use]
     pub fn check(&self) -> Option<CheckId> {

@@ -61,7 +61,9 @@ mod trigger;
 pub mod workload;
 
 pub use assertion::Assertion;
-pub use case::{CASE_VERSION, Case, CaseOrigin, CaseRecording, FailureRate};
+pub use case::{
+    CASE_VERSION, Case, CaseOrigin, CaseRecording, FailureRate, GuardKind, OTHER_FAILURES,
+};
 pub use diagnostic::{Diagnostic, Diagnostics};
 pub use expect::{Expectation, RecoveryBounds};
 pub use faults::*;

@@ -15,6 +15,7 @@ pub mod case;
 pub(crate) mod draw;
 mod ineffective;
 mod json;
+mod migration;
 mod overrides;
 pub(crate) mod sections;
 pub(crate) mod settings;
@@ -78,18 +79,27 @@ pub fn parse_scenario(
     overrides: &[(String, String)],
 ) -> Result<Scenario, Diagnostics> {
     let text = &text_file::normalize(text);
-    let mut root = parse_tree(file_name, text)?;
+    let root = parse_tree(file_name, text)?;
     let mut reader = Reader::new();
-    overrides::apply_all(&mut reader, &mut root, overrides);
+    let scenario = read_scenario(&mut reader, root, stem(file_name), overrides);
+    finish(reader, scenario, file_name, text, overrides)
+}
+
+/// Applies `overrides` to a tree, and converts it into a scenario whose default name is `stem`.
+fn read_scenario(
+    reader: &mut Reader,
+    mut root: Node,
+    stem: &str,
+    overrides: &[(String, String)],
+) -> Option<Scenario> {
+    overrides::apply_all(reader, &mut root, overrides);
     draw::restrict_to_overrides(&mut root, overrides);
 
-    let mut scenario = sections::scenario(&mut reader, &root, stem(file_name));
-    if let Some(scenario) = &mut scenario
-        && reader.diagnostics.is_empty()
-    {
-        scenario.draws = draw::draws(&mut reader, &root, stem(file_name), overrides);
+    let mut scenario = sections::scenario(reader, &root, stem)?;
+    if reader.diagnostics.is_empty() {
+        scenario.draws = draw::draws(reader, &root, stem, overrides);
     }
-    finish(reader, scenario, file_name, text, overrides)
+    Some(scenario)
 }
 
 /// Returns the parsed value if no errors were reported. Otherwise, returns the reader's diagnostics

@@ -97,6 +97,14 @@ impl Scenario {
         self.known_failures.extend(entries);
     }
 
+    /// Adds known failures, except those that could be about the bug in [`expect`](Self::expect), which
+    /// says itself whether that may occur.
+    #[doc(hidden)]
+    pub fn add_other_bugs(&mut self, mut entries: Vec<KnownFailure>) {
+        entries.retain(|entry| !entry.signatures.iter().any(|known| self.expect.overlaps(known)));
+        self.add_known_failures(entries);
+    }
+
     /// Returns `true` if a run may pass although it has tested no check.
     ///
     /// Shrinking removes every client operation that a failure doesn't need. For example, the case

@@ -13,6 +13,7 @@ use squall_system::{OptionSpec, PortableSettings};
 use squall_trace::CoveragePoint;
 
 use crate::assertion::Assertion;
+use crate::case::GuardKind;
 use crate::expect::expect_schema;
 use crate::faults::{
     LinkOptions, endpoint_schemas, fault_schema, scheduling_definitions, swarm_schema,
@@ -137,6 +138,8 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
         described(one_or_more(text()), "The checks that a passing run must test.");
 
     let failure_rate = properties! {
+        /// The guard whose seeds were run.
+        "of": one_of(&GuardKind::ALL.map(GuardKind::name)),
         /// The number of seeds that had the case's failure.
         "failed": int(0, MAX_INT_OPTION),
         /// The number of seeds that were run.
@@ -144,7 +147,7 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
         /// The fewest faults and scripted operations that took place in a seed that failed. A seed
         /// with fewer doesn't count toward a fix.
         "actions": int(0, MAX_INT_OPTION),
-        /// The exemptions that applied in the seeds that failed. A seed with another doesn't count.
+        /// The exemptions that applied in the seeds. A seed with another doesn't count.
         "exemptions": one_or_more(text()),
     };
     let origin = properties! {
@@ -164,7 +167,7 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
         "events": int(0, MAX_INT_OPTION),
     };
     let case_properties = properties! {
-        /// The version of the case format: "1.2".
+        /// The version of the case format: "1.3".
         "squall-case": matching("^1\\.[0-9]+$"),
         /// A one-sentence summary of the behavior that the case demonstrates.
         "title": text(),
@@ -175,6 +178,10 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
         /// The share of other seeds that failed while the bug was present. It determines how many
         /// seeds verify the case.
         "failure-rate": table(&["failed", "seeds"], failure_rate),
+        /// The settings and faults of the run that the case was shrunk from, as a scenario.
+        "full-run": json!({ "type": "object" }),
+        /// The scenario that the case came from, as it was then.
+        "origin-copy": json!({ "type": "object" }),
         /// Metadata about the run that the case was saved from.
         "recorded": table(&["squall", "system", "hash", "events"], recorded),
     };

@@ -4,16 +4,26 @@ use squall_system::options::MAX_INT_OPTION;
 use squall_trace::Exemption;
 
 use super::draw::{draws, restrict_to_overrides};
+use super::migration::migrate_case;
 use super::sections::{TOP_KEYS, scenario};
 use super::{decode_text, finish, overrides, parse_tree};
-use crate::case::{CASE_VERSION, Case, CaseOrigin, CaseRecording, FailureRate};
-use crate::diagnostic::Diagnostics;
+use crate::case::{CASE_VERSION, Case, CaseOrigin, CaseRecording, FailureRate, GuardKind};
+use crate::diagnostic::{Diagnostic, Diagnostics};
+use crate::scenario::Scenario;
 use crate::syntax::reader::{Reader, Table};
 use crate::syntax::source::{Field, Node, Value};
 
 /// The top-level keys that a case file has in addition to those of a scenario.
-pub(crate) const CASE_KEYS: &[&str] =
-    &["squall-case", "title", "seed", "origin", "failure-rate", "recorded"];
+pub(crate) const CASE_KEYS: &[&str] = &[
+    "squall-case",
+    "title",
+    "seed",
+    "origin",
+    "failure-rate",
+    "recorded",
+    "full-run",
+    "origin-copy",
+];
 
 /// Returns `true` if a file looks like a case: its name ends in `.case.toml` or `.case.json`, or
 /// its first 4 KiB contain a `squall-case` key.
@@ -55,7 +65,9 @@ pub fn parse_case(
     text: &str,
     overrides: &[(String, String)],
 ) -> Result<Case, Diagnostics> {
-    let root = parse_tree(file_name, text)?;
+    let mut root = parse_tree(file_name, text)?;
+    migrate_case(&mut root);
+
     let mut reader = Reader::new();
     let case = case(&mut reader, &root, overrides, stem(file_name));
     finish(reader, case, file_name, text, overrides)
@@ -102,6 +114,10 @@ fn case(
         reader.error("S014", message, checks.span, "the verdict is \"fail\"");
     }
 
+    let full_run = top.get("full-run").and_then(|node| guard(reader, node, overrides, &scenario));
+    let origin_copy =
+        top.get("origin-copy").and_then(|node| guard(reader, node, overrides, &scenario));
+
     Some(Case {
         title: title?,
         required_checks,
@@ -109,8 +125,43 @@ fn case(
         seed: seed?,
         origin,
         failure_rate,
+        full_run,
+        origin_copy,
         recorded,
     })
+}
+
+/// Parses `[full-run]` or `[origin-copy]`, which take some of their keys from the `case`.
+fn guard(
+    reader: &mut Reader,
+    node: &Node,
+    overrides: &[(String, String)],
+    case: &Scenario,
+) -> Option<Scenario> {
+    let mut keys = TOP_KEYS.to_vec();
+    keys.retain(|key| !["sut", "inject-bug", "about"].contains(key));
+    reader.table(node, "the guard", &keys);
+
+    let mut tree = node.clone();
+    let Value::Table(fields) = &mut tree.value else { return None };
+    fields.retain(|field| keys.contains(&field.name.as_str()));
+    let about = Node { span: node.span, value: Value::String(case.description.clone()) };
+    fields.push(Field { name: "about".to_owned(), span: node.span, node: about });
+
+    // An override is meant for the case, and may not suit the guard, whose cluster can be larger.
+    let guard = guard_scenario(&tree, overrides).or_else(|_| guard_scenario(&tree, &[]));
+    let guard = guard.map_err(|errors| reader.diagnostics.extend(errors)).ok()?;
+    Some(Scenario { sut: case.sut.clone(), injected_bug: case.injected_bug.clone(), ..guard })
+}
+
+/// Parses the scenario of a guard. It has a reader of its own, because it has its own nodes.
+fn guard_scenario(
+    tree: &Node,
+    overrides: &[(String, String)],
+) -> Result<Scenario, Vec<Diagnostic>> {
+    let mut reader = Reader::new();
+    let scenario = super::read_scenario(&mut reader, tree.clone(), "guard", overrides);
+    scenario.filter(|_| reader.diagnostics.is_empty()).ok_or(reader.diagnostics)
 }
 
 /// Returns the part of a case file that describes its scenario, with the defaults that the case
@@ -198,7 +249,10 @@ fn origin_override(reader: &mut Reader, node: &Node) -> Option<(String, String)>
 }
 
 fn failure_rate(reader: &mut Reader, node: &Node) -> Option<FailureRate> {
-    let table = reader.table(node, "`failure-rate`", &["failed", "seeds", "actions", "exemptions"]);
+    let table =
+        reader.table(node, "`failure-rate`", &["of", "failed", "seeds", "actions", "exemptions"]);
+    let guards = GuardKind::ALL.map(|guard| (guard.name(), guard));
+    let of = reader.optional(table, "of", |r, n| r.keyword(n, "guard", &guards));
     let seeds = reader.required(table, "seeds", |r, n| r.int(n, 1..=MAX_INT_OPTION))?;
     let failed = reader.required(table, "failed", |r, n| r.int(n, 0..=seeds))?;
     let actions = reader.optional(table, "actions", |r, n| r.int(n, 0..=MAX_INT_OPTION));
@@ -208,7 +262,7 @@ fn failure_rate(reader: &mut Reader, node: &Node) -> Option<FailureRate> {
         reader.list(node, |r, n| r.keyword(n, "exemption", &names))
     });
     let exemptions = exemptions.into_iter().flatten().collect();
-    Some(FailureRate { failed, seeds, actions: actions.unwrap_or(0), exemptions })
+    Some(FailureRate { of, failed, seeds, actions: actions.unwrap_or(0), exemptions })
 }
 
 fn recorded(reader: &mut Reader, node: &Node) -> Option<CaseRecording> {

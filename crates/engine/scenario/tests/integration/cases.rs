@@ -75,3 +75,66 @@ fn fault_free_case_pins_empty_fault_list() {
     let text = case.to_toml();
     assert!(text.contains("fault = []") && !text.contains("[net]"), "{text}");
 }
+
+const HEAD: &str = "squall-case = '1.3'\ntitle = 'x'\nseed = 1\nexpect.verdict = 'pass'\n";
+
+#[test]
+fn guards_round_trip_and_take_the_system_and_bug_from_their_case() {
+    let rate = "failure-rate = { of = 'origin', failed = 1, seeds = 2 }";
+    let head =
+        format!("{HEAD}{rate}\nsut = 'a'\ninject-bug = 'b'\ncluster.nodes = 1\nfault = []\n");
+    let mut case = parse_case("x.case.toml", &head, &[]).unwrap();
+
+    let inherited = [("about", "x"), ("sut", "a"), ("inject-bug", "b")];
+    let inherited = inherited.map(|(key, value)| (key.to_owned(), value.to_owned()));
+    let run = "expect.recovery.max = '3s'\nop = [{ client = 1, at = '1s', get = { key = 'k' } }]
+        fault = [{ crash = { at = '1s', for = '1s', node = 'n3' } }]";
+    case.full_run = Some(parse_scenario("run.toml", run, &inherited).unwrap());
+    let swarm = include_str!("../../../../../scenarios/swarm.toml");
+    let mut swarm = parse_scenario("swarm.toml", swarm, &inherited).unwrap();
+    swarm.required_coverage.clear();
+    case.origin_copy = Some(swarm);
+
+    let text = case.to_toml();
+    assert_eq!(text.matches("inject-bug").count(), 1, "{text}");
+    assert_eq!(parse_case("x.case.toml", &text, &[]).map_err(|p| p.render(false)), Ok(case));
+}
+
+#[test]
+fn override_applies_to_a_guard_that_it_suits() {
+    let text =
+        format!("{HEAD}full-run.fault = [{{ crash = {{ at = '1s', for = '1s', node = 'n3' }} }}]");
+    let nodes = |value: &str| {
+        let case = parse_case("x.case.toml", &text, &[("cluster.nodes".into(), value.into())]);
+        case.unwrap().full_run.unwrap().cluster.nodes
+    };
+    assert_eq!(nodes("7"), 7);
+    assert!(nodes("1") >= 3);
+}
+
+#[test]
+fn guard_cannot_choose_a_program_or_have_invalid_keys() {
+    for key in ["full-run.sut = 'exec:x'", "origin-copy.cluster.nodes = 0", "full-run = 1"] {
+        let problems = parse_case("x.case.toml", &format!("{HEAD}{key}"), &[]).unwrap_err();
+        assert!(problems.render(false).contains("x.case.toml:5:"), "{}", problems.render(false));
+    }
+}
+
+#[test]
+fn format_1_1_is_read_with_its_own_keys() {
+    let body = "title = 'x'\nseed = 1\nfault = []\n";
+    let old = format!(
+        "squall-case = '1.1'\n{body}budget.data-loss = 1\nexempt.lease = 'No leases.'
+        expect = {{ verdict = 'fail', sig = 'sut/halt', also = ['lease/deposed'] }}
+        limits = {{ settle = '2s', witness = 0.5 }}"
+    );
+    let new = format!(
+        "squall-case = '1.3'\n{body}allow.data-loss = 1\nlimits.recovery-deadline = '2s'
+        expect = {{ verdict = 'fail', signatures = ['sut/halt'] }}
+        [[failure]]\nname = 'seen-with-this-bug'\nsignatures = ['lease/deposed']
+        reason = 'The saved run also has these failures.'"
+    );
+    let parse = |text: &str| parse_case("x.case.toml", text, &[]).map_err(|p| p.render(false));
+    assert_eq!(parse(&old).unwrap(), parse(&new).unwrap());
+    assert!(parse(&old.replace("1.1", "1.2")).is_err());
+}
