@@ -26,12 +26,14 @@ fn with_case(name: &str) -> (TestDir, String) {
 #[test]
 fn repository_corpus_verifies() {
     let tmp = TestDir::with_scenarios("kept");
-    let result = tmp.run(&["corpus", "verify", "--dir", &repository_corpus()]);
+    let result = tmp.run(&["corpus", "verify", "--max-events=1", "--dir", &repository_corpus()]);
     assert_eq!(result.code, 0, "{result:?}");
 
     // Most of these cases test Squall itself, and only with their recorded runs.
     assert!(!result.stdout.contains(" changed "), "run `cargo xtask golden`: {result:?}");
-    assert!(!result.stdout.contains("no longer"), "a case needs a new seed: {result:?}");
+    for words in ["no longer", "saved seed"] {
+        assert!(!result.stdout.contains(words), "a case needs a new seed: {result:?}");
+    }
     for word in ["golden", "known-bugs", "regressions"] {
         assert!(result.stdout.contains(word), "no files from {word} were verified: {result:?}");
     }
@@ -65,6 +67,7 @@ fn added_case_is_self_contained() {
     fs::remove_dir_all(tmp.path(".squall")).expect("removed");
     let verified = tmp.run(&["corpus", "verify"]);
     assert_eq!(verified.code, 0, "{verified:?}");
+    assert!(verified.stdout.contains("a known bug, which still fails"), "{verified:?}");
     assert!(verified.stdout.contains("1 of 1 file verified"), "{verified:?}");
     let replayed = tmp.run(&["replay", &path]);
     assert_eq!(replayed.code, 100, "{replayed:?}");
@@ -212,7 +215,7 @@ fn handwritten_case_runs_like_its_scenario() {
 
 /// Runs a command, asserts its exit code, and returns its output.
 #[track_caller]
-fn expect(tmp: &TestDir, code: i32, command: &str) -> CompletedProcess {
+pub(crate) fn expect(tmp: &TestDir, code: i32, command: &str) -> CompletedProcess {
     let result = tmp.run(&command.split(' ').collect::<Vec<_>>());
     assert_eq!(result.code, code, "{command}: {result:?}");
     result
@@ -220,13 +223,13 @@ fn expect(tmp: &TestDir, code: i32, command: &str) -> CompletedProcess {
 
 /// Adds a case to the corpus, and returns its path.
 #[track_caller]
-fn add(tmp: &TestDir, arguments: &str) -> String {
+pub(crate) fn add(tmp: &TestDir, arguments: &str) -> String {
     let added = expect(tmp, 0, &format!("corpus add {arguments}"));
     added.stdout.split_whitespace().nth(1).expect("the output names the case").to_owned()
 }
 
 /// Replaces the lines of a file that start with `prefix`.
-fn replace_line(tmp: &TestDir, path: &str, prefix: &str, new: &str) {
+pub(crate) fn replace_line(tmp: &TestDir, path: &str, prefix: &str, new: &str) {
     let text = fs::read_to_string(tmp.path(path)).expect("cannot read the case");
     assert!(text.lines().any(|line| line.starts_with(prefix)), "no `{prefix}` in {text}");
     let lines = text
@@ -253,7 +256,10 @@ fn check_regression_workflow(tmp: &TestDir, limit: &str) {
     assert!([5, 7].contains(&verified.code) && verified.stdout.contains(advice), "{verified:?}");
     let fixed = add(tmp, &format!("{known} --expect pass"));
     expect(tmp, 0, "corpus verify");
-    let read = |path: &str| fs::read_to_string(tmp.path(path)).expect("cannot read the case");
+    let read = |path: &str| {
+        let text = fs::read_to_string(tmp.path(path)).expect("cannot read the case");
+        squall_scenario::parse_case(path, &text, &[]).expect("the case is valid")
+    };
     assert_eq!(read(&early), read(&fixed));
 }
 
@@ -280,7 +286,7 @@ fn regression_test_for_a_stall_has_the_default_deadline() {
              limits = {{ duration = '300ms', recovery-deadline = '5s' }}"
         );
         tmp.write("fixed.case.toml", case);
-        let added = add(&tmp, "fixed.case.toml --expect pass");
+        let added = add(&tmp, "fixed.case.toml --expect pass --max-events 1");
         let text = fs::read_to_string(tmp.path(&added)).expect("cannot read the case");
         assert_eq!(text.contains("recovery-deadline"), keeps_deadline, "{text}");
     }
@@ -359,7 +365,7 @@ fn case_without_an_origin_must_reach_its_conditions() {
 
 /// A known bug that about half of all seeds show, under several signatures. Seed 0 fails, and seed 4
 /// passes because it has no write.
-const UNRELIABLE: &str = "squall-case = '1.2'
+pub(crate) const UNRELIABLE: &str = "squall-case = '1.2'
 title = 'Writes are lost.'
 expect = { verdict = 'fail', signatures = ['linearizable/lost-update'] }
 seed = 0 # A comment.
@@ -384,7 +390,7 @@ fn with_moved_bug(name: &str) -> (TestDir, String) {
 
 /// Returns the output of a command with single spaces, so that a test can ignore line breaks.
 #[track_caller]
-fn words(tmp: &TestDir, code: i32, command: &str) -> String {
+pub(crate) fn words(tmp: &TestDir, code: i32, command: &str) -> String {
     let result = expect(tmp, code, command);
     (result.stdout + &result.stderr).split_whitespace().collect::<Vec<_>>().join(" ")
 }
@@ -420,7 +426,7 @@ fn case_answers_for_its_own_bug_before_it_names_another() {
         for (saved, failing) in [("seed = 4", "seed 9"), ("seed = 0", "seed 0")] {
             tmp.write("a.case.toml", fixed.replace("'fail'", verdict).replace("seed = 0", saved));
             let output = words(&tmp, 100, "replay a.case.toml");
-            assert!(output.starts_with("FAIL this bug no longer occurs in "), "{output}");
+            assert!(output.starts_with("FAIL this bug did not occur in "), "{output}");
             assert!(output.contains(&format!("{failing} has a different failure: ")), "{output}");
         }
     }
@@ -447,8 +453,7 @@ fn failure_rate_determines_the_number_of_seeds() {
     replace_line(&tmp, &path, "failure-rate", "failure-rate = { failed = 10, seeds = 20 }\n");
 
     let output = words(&tmp, 7, "corpus verify");
-    assert!(output.contains("this bug no longer occurs in 11 seeds"), "{output}");
-    assert!(output.contains("cannot find its origin `new`"), "{output}");
+    assert!(output.contains("10 other seeds; it would have caused 5.0 failures"), "{output}");
     assert!(output.contains("squall sweep swarm --sut squall-demo"), "{output}");
 
     // The sweep must tolerate the same bugs as the replay.
@@ -478,22 +483,24 @@ fn regression_test_that_no_longer_runs_as_recorded_runs_its_origin() {
     let head = head.replace("expect = {", "expect = { checks = ['linearizable'],");
     tmp.write(&path, head + "cluster = { nodes = 1, clients = 0 }\nlimits.duration = '1ms'");
 
-    let back = words(&tmp, 100, "corpus verify");
-    assert!(back.contains("ran `s.toml` instead: seed "), "{back}");
+    replace_line(&tmp, &path, "failure-rate", "");
+
+    let back = words(&tmp, 100, "corpus verify --max-events 40k");
+    assert!(back.contains(" of `s.toml` fails with "), "{back}");
     assert!(back.contains("squall run s.toml --seed "), "{back}");
 
     replace_line(&tmp, &path, "inject-bug", "");
-    let fixed = words(&tmp, 0, &format!("replay {path}"));
-    assert!(fixed.contains("ran `s.toml` instead: 20 seeds passed"), "{fixed}");
+    let fixed = words(&tmp, 0, &format!("replay {path} --max-events 40k"));
+    assert!(fixed.contains("did not occur in 20 other seeds of `s.toml`"), "{fixed}");
     let sweep = "squall sweep s.toml --set workload.keys=1 --set theme=calm --sut squall-demo";
     assert!(fixed.contains(sweep), "{fixed}");
 
     tmp.write("s.toml", "invalid");
-    assert!(words(&tmp, 5, "corpus verify").contains("cannot run its origin"));
+    assert!(words(&tmp, 5, "corpus verify --max-events 40k").contains("cannot run its origin"));
 }
 
 #[test]
-fn update_measures_a_missing_rate() {
+fn handwritten_case_needs_no_rate() {
     let tmp = TestDir::empty("no-rate");
     fs::create_dir(tmp.path("traces")).unwrap();
     let path = "traces/own.case.toml";
@@ -503,12 +510,10 @@ fn update_measures_a_missing_rate() {
         words(&tmp, 0, &format!("corpus add {path} --expect pass --dir early")).contains("yet")
     );
 
-    tmp.write(path, UNRELIABLE);
-    expect(&tmp, 0, "corpus update");
-    let text = fs::read_to_string(tmp.path(path)).unwrap();
-    assert!(text.contains("seed = 0 # A comment.\nfailure-rate = { "), "{text}");
     replace_line(&tmp, path, "inject-bug", "");
-    assert!(words(&tmp, 7, "corpus verify").contains("--expect pass"));
+    let output = words(&tmp, 7, "corpus verify --max-events 100k");
+    assert!(output.contains("--expect pass") && output.contains("isn't known to fail"), "{output}");
+    assert!(output.contains("cannot find its origin `own`"), "{output}");
 }
 
 #[test]

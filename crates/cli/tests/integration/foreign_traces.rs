@@ -184,6 +184,6 @@ fn replay_names_another_build_and_says_whether_the_failure_recurs() {
     // In this build, the same inputs give a run that passes.
     forge(&trace.tmp, "t.jsonl", r#""profile":"raftexample""#, r#""profile":"correct""#);
     forge(&trace.tmp, "forged.jsonl", r#""read":"local""#, r#""read":"read-index""#);
-    let passed = trace.tmp.run(&["replay", "forged.jsonl"]);
+    let passed = trace.tmp.run(&["replay", "forged.jsonl", "--max-events=1"]);
     assert!(passed.code == 7 && passed.stdout.contains("another build"), "{passed:?}");
 }

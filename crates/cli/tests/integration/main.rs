@@ -16,6 +16,7 @@ mod debugging;
 mod detection;
 mod foreign_traces;
 mod frozen;
+mod guards;
 mod help;
 mod html_report;
 mod init;

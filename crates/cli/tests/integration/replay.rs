@@ -127,7 +127,11 @@ fn fixed_failure_exits_with_7() {
     // Simulate a fix: keep the recorded plan, but switch the nodes to correct behavior.
     forge(&tmp, "t.jsonl", "\"profile\":\"raftexample\"", "\"profile\":\"correct\"");
     forge(&tmp, "forged.jsonl", "\"read\":\"local\"", "\"read\":\"read-index\"");
-    let result = tmp.run(&["replay", "forged.jsonl"]);
+
+    // The scenario itself still has the bug, which shows as soon as the limit allows its seeds.
+    let result = tmp.run(&["replay", "forged.jsonl", "--max-events=500k"]);
+    assert!(result.code == 100 && result.stdout.contains("`raftexample`"), "{result:?}");
+    let result = tmp.run(&["replay", "forged.jsonl", "--max-events=1"]);
     assert_eq!(result.code, 7, "{result:?}");
     assert!(
         result.stdout.contains("does not reproduce") && result.stdout.contains("now pass"),

@@ -562,11 +562,11 @@ fn case_is_inconclusive_if_its_faults_no_longer_take_place() {
             fault = [{{ optional = true, pause = {{ at = '{fault_at}', for = '50ms', node = 'n1' }} }}]"
         );
         tmp.write("a.case.toml", case);
-        tmp.run(&["replay", "a.case.toml", "--trust=server:kv.toml"])
+        tmp.run(&["replay", "a.case.toml", "--trust=server:kv.toml", "--max-events=50k"])
     };
 
     let in_time = replay("1400ms");
-    assert!(in_time.code == 7 && in_time.stdout.contains("no longer occurs in"), "{in_time:?}");
+    assert!(in_time.code == 7 && in_time.stdout.contains("did not occur in"), "{in_time:?}");
     let too_early = replay("0s");
     assert!(too_early.code == 5 && too_early.stdout.contains("but no seed"), "{too_early:?}");
 }

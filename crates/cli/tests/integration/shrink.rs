@@ -61,7 +61,7 @@ fn stopped_search_omits_untested_ranges() {
     assert!(result.stdout.contains("other seeds"), "{result:?}");
     let case = tmp.run(&["shrink", "latest", "--max-events", "1k", "-o", "-"]).stdout;
     let rate = case.lines().find(|line| line.starts_with("failure-rate = "));
-    assert!(rate.is_some_and(|rate| rate.contains("seeds = 1 }")), "{case}");
+    assert!(rate.is_some_and(|rate| rate.contains("failed = 10,")), "{case}");
 }
 
 #[test]

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use clap::Args;
+use squall::internal::guard;
 use squall::internal::seed::{self, Seed};
 use squall_report::why::ExplainTarget;
 
@@ -35,6 +36,15 @@ pub(crate) struct ViolationArgs {
     /// Defaults to the first new one.
     #[arg(long, value_name = "WHICH", value_parser = ExplainTarget::parse)]
     pub(crate) violation: Option<ExplainTarget>,
+}
+
+/// The flag that limits the other seeds of a case.
+#[derive(Clone, Copy, Debug, Args)]
+pub(crate) struct GuardArgs {
+    /// The most events to simulate with other seeds of a case, such as 500k or 100M. [default: 8M, or
+    /// 500k for a server or a subprocess]
+    #[arg(long, value_name = "N", value_parser = guard::parse_event_count)]
+    pub(crate) max_events: Option<u64>,
 }
 
 /// The `--verbose` flag.

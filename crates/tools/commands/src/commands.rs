@@ -17,7 +17,7 @@ mod replay;
 mod report;
 mod run;
 mod shrink;
-mod sweep;
+pub(crate) mod sweep;
 mod worker;
 
 use std::process::ExitCode;

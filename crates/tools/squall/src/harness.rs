@@ -1,16 +1,20 @@
 //! Runs a simulation as a `cargo test` test, and turns a failure into a panic message.
 
+mod saved_cases;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io;
 use std::ops::Range;
-use std::path::Path;
+use std::path::{Path, PathBuf};
 
 use squall_scenario::{Case, Evidence};
 use squall_simulator::RunDivergence;
 use squall_trace::text::{escape_controls, format_log_line, shell_quote};
 use squall_trace::{Question, Tally, TestVerdict};
 
+pub use self::saved_cases::test_corpus;
+use crate::internal::guard::{self, Budget};
 use crate::internal::recording::{self, NOTATION, Recording, TRACE_FILE};
 use crate::internal::verification::CaseResult;
 use crate::scenario::ScenarioSource;
@@ -21,6 +25,7 @@ use crate::{Scenario, Simulation, SimulationReport, Sut};
 const SEED_VARIABLE: &str = "SQUALL_SEED";
 const SEEDS_VARIABLE: &str = "SQUALL_SEEDS";
 const SCENARIO_VARIABLE: &str = "SQUALL_SCENARIO";
+const MAX_EVENTS_VARIABLE: &str = "SQUALL_MAX_EVENTS";
 
 /// Runs seeds `0..seeds` of a scenario, and panics at the first failure.
 ///
@@ -43,17 +48,22 @@ impl Simulation {
     ///
     /// Unsupported settings, and kinds of fault that never had an effect, are printed to stderr.
     ///
-    /// A case file chooses its seeds itself, whatever seeds are requested. It is verified as by
-    /// `squall corpus verify`: with its saved seed, with others, and with a few seeds of its origin if
-    /// none of those reaches its faults any more.
+    /// A new violation is also saved as a case, in a subdirectory of `tests/regressions` that is named
+    /// after the test. Commit that file. The test then verifies it before it runs its own seeds, with as
+    /// many others as it takes to notice the bug again. Nothing is saved if `CI` is set or a bug is
+    /// injected. If you rename the test, rename the directory too.
+    ///
+    /// If the scenario is itself a case file, it chooses its seeds, whatever seeds are requested. Every
+    /// case is verified as by `squall corpus verify`.
     ///
     /// Environment variables override the test:
     ///
     /// | Variable | Effect |
     /// |---|---|
-    /// | `SQUALL_SEED=17` | runs only seed 17 |
+    /// | `SQUALL_SEED=17` | runs only seed 17, without the saved cases |
     /// | `SQUALL_SEEDS=1000` | runs 1,000 seeds, starting at `SQUALL_SEED` or `seeds.start` |
     /// | `SQUALL_SCENARIO=swarm` | runs a different scenario |
+    /// | `SQUALL_MAX_EVENTS=5M` | allows that many events to save or verify a case, instead of 500k |
     /// | `RUST_LOG=debug` | prints the system's log records for a failing seed |
     ///
     /// # Panics
@@ -65,7 +75,7 @@ impl Simulation {
     /// environment variable is invalid.
     #[track_caller]
     pub fn check(&self, seeds: Range<u64>) {
-        let selection = Selection::new(seeds, |name| std::env::var(name).ok());
+        let selection = Selection::from_environment(seeds);
         if let Err(message) = selection.and_then(|selection| self.check_selection(&selection)) {
             panic!("{}", printable(&message));
         }
@@ -78,8 +88,11 @@ impl Simulation {
         }
         let (scenario, case) = simulation.load().map_err(|error| error.to_string())?;
         if let Some(case) = case {
-            return simulation.check_case(&Case { scenario, ..case }, selection);
+            let name = format!("case `{}`", scenario.name);
+            let result = simulation.check_case(&Case { scenario, ..case }, &name, selection);
+            return result.map_err(|failure| failure.message);
         }
+        simulation.check_saved_cases(&scenario, selection)?;
 
         let Selection { first, count, .. } = *selection;
         let mut tally = Tally::default();
@@ -92,7 +105,11 @@ impl Simulation {
 
             tally += Tally::of(report.verdict());
             if !is_as_declared(&tally) {
-                return Err(self.failure_message(&report, &selection.command(seed)));
+                let message = self.failure_message(&report, &selection.command(Some(seed)));
+                let have_cases_passed = !selection.is_reproduction;
+                return Err(
+                    message + &self.save_case(&scenario, &report, have_cases_passed, selection)
+                );
             }
             untested.add(&report);
         }
@@ -118,45 +135,61 @@ impl Simulation {
         if is_as_declared(&tally) { Ok(()) } else { Err(messages.join("\n")) }
     }
 
-    /// Verifies a case, and prints which seeds have run besides the saved one.
-    fn check_case(&self, case: &Case, selection: &Selection) -> Result<(), String> {
+    /// Verifies a case, and prints which seeds have run besides the saved one. Each line starts with
+    /// `name`.
+    fn check_case(
+        &self,
+        case: &Case,
+        name: &str,
+        selection: &Selection,
+    ) -> Result<(), Box<CaseFailure>> {
         let saved = self.run_scenario(&case.scenario, case.seed).checked();
-        let saved = saved.map_err(|error| format!("invalid test setup: {error}"))?;
+        let saved =
+            saved.map_err(|error| CaseFailure::invalid(format!("invalid test setup: {error}")))?;
 
         let mut untested = Untested::default();
         untested.add(&saved);
-        untested.report(&case.scenario, self.sut.name())?;
+        untested.report(&case.scenario, self.sut.name()).map_err(CaseFailure::invalid)?;
 
-        let result = CaseResult::new(case, saved.report.clone());
-        let result = result.verify(case, &self.plan(&case.scenario, case.seed), &|origin| {
-            let source = ScenarioSource::from(origin.scenario.as_str());
-            let loaded = source.load_with_overrides(&self.sut, &origin.overrides);
-            loaded.map(|(scenario, _)| scenario).map_err(|error| error.to_string())
-        });
+        let run = self.plan(&case.scenario, case.seed);
+        let budget = Budget::new(&run, Some(selection.max_events));
+        let result =
+            CaseResult::new(case, saved.report.clone()).verify(case, &run, budget, &|origin| {
+                let source = ScenarioSource::from(origin.scenario.as_str());
+                let loaded = source.load_with_overrides(&self.sut, &origin.overrides);
+                loaded.map(|(scenario, _)| scenario).map_err(|error| error.to_string())
+            });
 
-        let name = &case.scenario.name;
-        let mut text = String::new();
+        let verdict = result.verdict();
+        let mut text = format!("{name}: {}\n", verdict.word());
         for unmet in case.unmet_requirements(&saved.report.evidence()) {
-            text += &format!("case `{name}` {unmet}, which did not occur in seed {}\n", case.seed);
+            text += &format!("{name} {unmet}, which did not occur in seed {}\n", case.seed);
         }
-        let notes = result.answer.iter().chain(&result.notes);
-        text.extend(notes.map(|note| format!("case `{name}`: {note}\n")));
-        if is_as_declared(&result.tally) {
+        text.extend(result.answer.iter().chain(&result.notes).map(|note| format!("  {note}\n")));
+        if verdict == TestVerdict::Pass {
             eprint!("{}", printable(&text));
             return Ok(());
         }
 
         // Explain the run that has failed or was inconclusive, or else name the next step.
+        let has_too_few_seeds = result.has_too_few_seeds;
         let sweep = result.sweep_command(self.sut.command().unwrap_or("squall"));
         let report = result
             .failed
             .map_or(saved, |failed| SimulationReport::from_parts(failed.run, failed.report));
-        if is_as_declared(&Tally::of(report.verdict())) {
+        if has_too_few_seeds {
+            text += &format!("  to run more seeds, set {MAX_EVENTS_VARIABLE}");
+        } else if is_as_declared(&Tally::of(report.verdict())) {
             text.extend(sweep.map(|command| format!("  sweep      {command}")));
         } else {
-            text += &self.failure_message(&report, &selection.command(report.seed()));
+            text += &self.failure_message(&report, &selection.command(None));
         }
-        Err(text)
+        Err(Box::new(CaseFailure {
+            message: text,
+            verdict,
+            has_too_few_seeds,
+            report: Some(report),
+        }))
     }
 
     fn failure_message(&self, report: &SimulationReport, reproduce: &str) -> String {
@@ -208,6 +241,22 @@ impl Simulation {
         }
 
         Ok(text)
+    }
+}
+
+/// The result of a case that has not passed.
+struct CaseFailure {
+    message: String,
+    verdict: TestVerdict,
+    has_too_few_seeds: bool,
+    /// The run that the verdict is based on, unless the case couldn't run.
+    report: Option<SimulationReport>,
+}
+
+impl CaseFailure {
+    fn invalid(message: String) -> Box<Self> {
+        let verdict = TestVerdict::Invalid;
+        Box::new(CaseFailure { message, verdict, has_too_few_seeds: false, report: None })
     }
 }
 
@@ -331,7 +380,7 @@ fn describe_nondeterminism(report: &SimulationReport) -> String {
     text
 }
 
-/// The seeds and scenario of a test, after applying the environment variables.
+/// The seeds, scenario and files of a test, after applying the environment variables.
 #[derive(Debug, PartialEq, Eq)]
 struct Selection {
     /// The scenario named by `SQUALL_SCENARIO`, which is run instead of the one that the test
@@ -341,10 +390,29 @@ struct Selection {
     count: u64,
     /// Whether `SQUALL_SEED` selects a single seed.
     is_reproduction: bool,
+    /// The limit on the events for saving a case, and on those for verifying one.
+    max_events: u64,
+    /// The name of the test, unless it runs outside of the usual test harness.
+    test: Option<String>,
+    /// The directory of the package, if Cargo has started the test.
+    package: Option<PathBuf>,
+    /// Whether a failure may be saved among the package's sources.
+    may_save: bool,
 }
 
 impl Selection {
-    fn new(seeds: Range<u64>, variable: impl Fn(&str) -> Option<String>) -> Result<Self, String> {
+    fn from_environment(seeds: Range<u64>) -> Result<Self, String> {
+        // The test harness names each thread after its test.
+        let thread = std::thread::current();
+        let test = thread.name().filter(|name| *name != "main");
+        Selection::new(seeds, test, |name| std::env::var(name).ok())
+    }
+
+    fn new(
+        seeds: Range<u64>,
+        test: Option<&str>,
+        variable: impl Fn(&str) -> Option<String>,
+    ) -> Result<Self, String> {
         if seeds.is_empty() {
             return Err(format!(
                 "the seed range {seeds:?} is empty; a test needs at least one seed"
@@ -365,22 +433,39 @@ impl Selection {
             })?;
         }
 
-        let is_reproduction = count == 1 && variable(SEED_VARIABLE).is_some();
-        Ok(Selection { scenario, first, count, is_reproduction })
+        let mut max_events = guard::SLOW_BUDGET;
+        if let Some(text) = variable(MAX_EVENTS_VARIABLE) {
+            max_events = guard::parse_event_count(&text)
+                .map_err(|error| format!("{MAX_EVENTS_VARIABLE}: {error}, found `{text}`"))?;
+        }
+
+        let package = variable("CARGO_MANIFEST_DIR").map(PathBuf::from);
+        Ok(Selection {
+            scenario,
+            first,
+            count,
+            is_reproduction: count == 1 && variable(SEED_VARIABLE).is_some(),
+            max_events,
+            test: test.map(str::to_owned),
+            may_save: package.is_some() && variable("CI").is_none(),
+            package,
+        })
     }
 
-    /// Returns the shell command that reruns one seed of the current test.
-    fn command(&self, seed: u64) -> String {
-        let mut command = format!("{SEED_VARIABLE}={seed} cargo test");
+    /// Returns the shell command that reruns the current test, or one `seed` of it.
+    fn command(&self, seed: Option<u64>) -> String {
+        let mut words = Vec::new();
         if let Some(scenario) = &self.scenario {
-            command = format!("{SCENARIO_VARIABLE}={} {command}", shell_quote(scenario));
+            words.push(format!("{SCENARIO_VARIABLE}={}", shell_quote(scenario)));
         }
-
-        // The test harness names each thread after its test, unless it runs single-threaded.
-        match std::thread::current().name() {
-            None | Some("main") => command,
-            Some(test) => format!("{command} {test}"),
+        match seed {
+            Some(seed) => words.push(format!("{SEED_VARIABLE}={seed}")),
+            None if self.max_events == guard::SLOW_BUDGET => {}
+            None => words.push(format!("{MAX_EVENTS_VARIABLE}={}", self.max_events)),
         }
+        words.push("cargo test".to_owned());
+        words.extend(self.test.clone());
+        words.join(" ")
     }
 }
 
@@ -389,7 +474,7 @@ mod tests {
     use super::*;
 
     fn select(variables: &[(&str, &str)]) -> Result<Selection, String> {
-        Selection::new(5..25, |name| {
+        Selection::new(5..25, None, |name| {
             variables.iter().find(|(key, _)| *key == name).map(|(_, value)| (*value).to_owned())
         })
     }
@@ -397,19 +482,20 @@ mod tests {
     #[test]
     fn environment_overrides_seeds_and_scenario() {
         let seeds = |first, count| {
-            Ok(Selection { scenario: None, first, count, is_reproduction: count == 1 })
+            Ok(Selection { first, count, is_reproduction: count == 1, ..select(&[]).unwrap() })
         };
         assert_eq!(select(&[]), seeds(5, 20));
         assert_eq!(select(&[(SEED_VARIABLE, "0x11")]), seeds(17, 1));
         assert_eq!(select(&[(SEEDS_VARIABLE, "3")]), seeds(5, 3));
         assert_eq!(select(&[(SEED_VARIABLE, "17"), (SEEDS_VARIABLE, "3")]), seeds(17, 3));
-        let command = select(&[(SCENARIO_VARIABLE, "my file")]).unwrap().command(7);
+        let command = select(&[(SCENARIO_VARIABLE, "my file")]).unwrap().command(Some(7));
         assert!(command.starts_with("SQUALL_SCENARIO='my file' SQUALL_SEED=7 cargo test"));
     }
 
     #[test]
     fn invalid_variable_is_named_in_the_error() {
-        for (name, value) in [(SEED_VARIABLE, "soon"), (SEEDS_VARIABLE, "0"), (SEEDS_VARIABLE, "x")]
+        for (name, value) in
+            [(SEED_VARIABLE, "soon"), (SEEDS_VARIABLE, "0"), (MAX_EVENTS_VARIABLE, "x")]
         {
             let message = select(&[(name, value)]).unwrap_err();
             assert!(message.starts_with(&format!("{name}: ")), "{message}");

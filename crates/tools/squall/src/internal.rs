@@ -4,6 +4,7 @@
 //! hidden methods of [`Sut`](crate::Sut).
 
 pub mod built_in;
+pub mod guard;
 pub mod logging;
 pub mod lookup;
 pub mod planned_run;

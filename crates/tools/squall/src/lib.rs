@@ -29,6 +29,9 @@
 //! SQUALL_SEED=17 cargo test survives_chaos
 //! ```
 //!
+//! The failure is also saved as a case in `tests/regressions`. Commit it, and the test will keep
+//! looking for that bug, even after a change has made its own seeds miss it.
+//!
 //! Set `SQUALL_SEEDS=1000` to run more seeds without editing the test, for example in a nightly
 //! job. Simulations run much faster with optimizations, so consider a profile that inherits from
 //! `test` and sets `opt-level = 1`. Unlike `--release`, that keeps your debug assertions on.
@@ -198,7 +201,7 @@ mod sut;
 
 pub use bug::InjectedBug;
 pub use error::Error;
-pub use harness::test;
+pub use harness::{test, test_corpus};
 #[cfg(any(feature = "openraft-storage-v1", feature = "openraft-0-10"))]
 pub use openraft_modules::*;
 pub use report::SimulationReport;

@@ -21,7 +21,7 @@ use crate::{Scenario, Verdict, Violation};
 /// A run can produce millions of events, so they are not stored. The methods that need them run the
 /// seed again, which gives the same events as long as the system is deterministic.
 pub struct SimulationReport {
-    run: PlannedRun,
+    pub(crate) run: PlannedRun,
     pub(crate) report: RunReport,
     events: OnceLock<Vec<Event>>,
 }

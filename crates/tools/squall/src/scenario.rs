@@ -116,6 +116,9 @@ impl ScenarioSource {
             return Err(Error::WrongSystem { expected: expected.clone(), actual });
         }
         sut.validate(&scenario)?;
+        for guard in case.iter().flat_map(|case| case.full_run.iter().chain(&case.origin_copy)) {
+            sut.validate(guard)?;
+        }
 
         let contract = sut.contract(&scenario);
         let effective = squall_simulator::EffectivePlan::restrict_settings(&scenario, contract);

@@ -233,7 +233,7 @@ fn case_file_runs_its_own_seed_and_must_test_its_checks() {
     };
     case("linearizable").check(0..3);
     let message = panic_message(&case("linearizable").inject_bug("lost-writes"));
-    assert!(message.contains("SQUALL_SEED=41 "), "{message}");
+    assert!(message.contains("seed 41: failed"), "{message}");
     let message = panic_message(&case("lease"));
     assert!(message.contains("the check `lease`") && message.contains("seed 41"), "{message}");
 }
@@ -260,7 +260,7 @@ fn case_file_finds_a_bug_that_moved_to_another_seed() {
 
     case("pass").check(0..1);
     let message = panic_message(&case("fail"));
-    assert!(message.contains("this bug no longer occurs in 11 seeds"), "{message}");
+    assert!(message.contains("10 other seeds; it would have caused 5.0 failures"), "{message}");
     assert!(message.contains("squall sweep swarm"), "{message}");
 }
 
@@ -276,7 +276,7 @@ fn case_file_runs_its_origin_if_no_seed_reaches_its_faults() {
 
     case.check(0..1);
     let message = panic_message(&case.inject_bug("lost-writes"));
-    assert!(message.contains("ran `steady` instead: seed "), "{message}");
+    assert!(message.contains("seed 5 of `steady` has a different failure"), "{message}");
 }
 
 #[test]

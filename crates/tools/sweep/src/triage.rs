@@ -213,12 +213,17 @@ impl FailureGroup {
         let Some(trace) = &self.trace else { return vec![self.reproduce.clone()] };
         let mut inspect = format!("{program} inspect {} --why", shell_quote(trace));
         let mut shrink = format!("{program} shrink {}", shell_quote(trace));
+        let kept = shell_quote(self.case.as_ref().unwrap_or(trace));
+        let mut keep = format!("{program} corpus add {kept} --expect pass");
 
         // By default, each command would lead with the run's first violation.
         if self.position > 0 {
             let selector = shell_quote(&self.selector);
             inspect += &format!(" {selector}");
             shrink += &format!(" --violation {selector}");
+            if self.case.is_none() {
+                keep += &format!(" --violation {selector}");
+            }
         }
 
         let mut commands = vec![inspect];
@@ -226,6 +231,9 @@ impl FailureGroup {
             Some(case) => format!("{program} replay {}", shell_quote(case)),
             None => shrink,
         });
+        if self.status == Status::New {
+            commands.push(keep);
+        }
         if self.position == 0 {
             commands.push(self.reproduce.clone());
         }

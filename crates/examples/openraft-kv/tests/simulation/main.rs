@@ -31,6 +31,12 @@ fn survives_all_faults_combined() {
     squall::test(sut::sut(), "swarm", 3);
 }
 
+/// Runs the regression tests that `corpus add` has saved.
+#[test]
+fn fixed_bugs_stay_fixed() {
+    squall::test_corpus(sut::sut());
+}
+
 /// A custom scenario, which aims a crash at a moment that random faults rarely hit.
 #[test]
 fn truncated_entries_do_not_reappear() {

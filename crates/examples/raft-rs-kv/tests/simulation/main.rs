@@ -32,6 +32,12 @@ fn survives_all_faults_combined() {
     squall::test(sut::sut::<FileBackend>(), "swarm", 3);
 }
 
+/// Runs the regression tests that `corpus add` has saved.
+#[test]
+fn fixed_bugs_stay_fixed() {
+    squall::test_corpus(sut::sut::<FileBackend>());
+}
+
 /// A custom scenario, which aims its faults at one method.
 #[test]
 fn log_survives_interrupted_appends() {

@@ -20,16 +20,18 @@ use std::time::Instant;
 use clap::{Args as ClapArgs, Subcommand, ValueEnum};
 use serde_json::json;
 use squall::Sut;
+use squall::internal::guard::{self, Budget, Sample};
 use squall::internal::planned_run::PlannedRun;
 use squall::internal::recording;
-use squall::internal::verification::{self, CaseResult};
-use squall_scenario::{Case, Expectation};
+use squall::internal::verification::CaseResult;
+use squall_report::why::find_violation;
+use squall_scenario::{Case, Expectation, OTHER_FAILURES};
 use squall_simulator::{RunReport, shrink};
 use squall_sweep::RunRecord;
 use squall_trace::{CheckId, Question, SignaturePattern, Tally, TestVerdict, Verdict};
 use toml::de::DeTable;
 
-use crate::args::OutputArgs;
+use crate::args::{GuardArgs, OutputArgs, ViolationArgs};
 use crate::context::Context;
 use crate::execution::case;
 use crate::exit;
@@ -39,7 +41,7 @@ use crate::input::known_failures::KnownFailureArgs;
 use crate::input::traces::{self, RecordedRun};
 use crate::printing::output::{self, CommandError, Format, Style};
 use crate::printing::{format, invocation, progress};
-use crate::storage::saved_runs;
+use crate::storage::{destination, saved_runs};
 
 /// The name of the JSON Schema file for cases. If the corpus directory contains this file, new
 /// cases link to it for editor validation.
@@ -73,6 +75,8 @@ pub(crate) enum CorpusCommand {
 pub(crate) struct CorpusVerifyArgs {
     #[command(flatten)]
     known_failures: KnownFailureArgs,
+    #[command(flatten)]
+    guard: GuardArgs,
     #[command(flatten)]
     output: OutputArgs,
 }
@@ -155,6 +159,10 @@ pub(crate) struct CorpusAddArgs {
     /// A one-sentence description of the case. Defaults to the violation message.
     #[arg(long, value_name = "TEXT")]
     pub(crate) title: Option<String>,
+    #[command(flatten)]
+    selection: ViolationArgs,
+    #[command(flatten)]
+    guard: GuardArgs,
 }
 
 /// Runs `squall corpus add` and prints the path of the new case.
@@ -170,10 +178,11 @@ pub(crate) fn add(
         false => case_from_trace(args, &source, context)?,
     };
 
-    let result = try_out(&mut case, context)?;
+    let (run, result, sample) = try_out(&mut case, &source, args.guard, context)?;
     let verdict = result.verdict();
     let awaits_fix = verdict == TestVerdict::Fail && !case.scenario.expect.must_fail;
-    if verdict != TestVerdict::Pass && !awaits_fix {
+    let is_too_rare = result.has_too_few_seeds && !case.scenario.expect.must_fail;
+    if verdict != TestVerdict::Pass && !awaits_fix && !is_too_rare {
         let reason = describe(&case, &result) + &result.other_seeds_note();
         let is_gone = result.origin.is_some() && case.scenario.expect.must_fail;
         let hint = if is_gone { "; if the bug is fixed, use --expect pass" } else { "" };
@@ -184,7 +193,10 @@ pub(crate) fn add(
     record_run(&mut case, &sut, verdict, &result.report);
     let path = directory.join(case_path(&case, &result.report));
     anchor_description(&mut case.scenario, &path);
-    write_new_case(&case, &path, directory)?;
+    if path.exists() && !(sample.is_some() && destination::is_same_file(&path, &source)) {
+        return Err(CommandError::bad_input(format!("{} already exists", path.display())));
+    }
+    write_case(&case, &path, directory)?;
     saved_runs::protect(&source);
 
     let mut text = format!(
@@ -198,36 +210,58 @@ pub(crate) fn add(
             .map_err(|error| CommandError::environment(format!("cannot remove {name}: {error}")))?;
         text.push_str(&format!("          replaces {name}\n"));
     }
-    text.push_str(&format::wrap_lines(&describe_addition(&case, &result, directory)));
+    let warning = match is_too_rare {
+        true => Some(format!("UNTESTED: {}", case::describe_untested(&case, &result))),
+        false => sample.and_then(|sample| case::warn_if_too_rare(sample, &run, &path)),
+    };
+    text.push_str(&format::wrap_lines(&describe_addition(&case, &result, warning)));
     text.extend(case::next_command(&result, &path).map(|command| format!("          {command}\n")));
 
     output::print_result(&text)?;
     Ok(exit::PASS)
 }
 
-/// Verifies a new case, and records its failure rate if its bug is present. If the bug has moved to
-/// another seed, the case takes that seed.
-fn try_out(case: &mut Case, context: &Context) -> Result<CaseResult, CommandError> {
+/// Measures the guards of a new case that comes from the file `source`, and then verifies it. If the
+/// bug has moved to another seed, the case takes that seed. Returns the case's run and result, and the
+/// sample of its guard if that is new.
+fn try_out(
+    case: &mut Case,
+    source: &Path,
+    args: GuardArgs,
+    context: &Context,
+) -> Result<(PlannedRun, CaseResult, Option<Sample>), CommandError> {
     let (run, result) = round_trip(case, context)?;
+    let budget = Budget::new(&run, args.max_events);
 
-    // A rate from before the fix must survive, so only a sample with the bug replaces it.
-    let has_bug = verification::has_bug(case, &result.report);
-    if (has_bug || case.failure_rate.is_none())
-        && let Some(rate) = verification::measure(case, &run, &|_| true)
+    // A rate from before the fix must survive, so only a sample with the bug replaces it. A trace has
+    // none to lose.
+    let rate = case.failure_rate.as_ref().filter(|rate| rate.of.is_some());
+    let is_reliable = rate.is_some_and(|rate| rate.failed >= budget.enough_failures());
+    let takes_any_sample = guard::has_bug(case, &result.report) || !find::is_case(source)?;
+    let mut sample = None;
+    if !case.scenario.expect.signatures.is_empty()
+        && !is_reliable
+        && (takes_any_sample || args.max_events.is_some())
     {
-        case.failure_rate = Some(rate);
+        let mut measured = case.clone();
+        sample = case::measure(&mut measured, &run, source, budget, &|| true, context);
+        sample = sample.filter(|sample| takes_any_sample || sample.failed > 0);
+        if sample.is_some() {
+            *case = measured;
+        }
     }
 
-    let result = case::verify(case, &run, result, context);
-    let Some(seed) = result.moved_seed() else { return Ok(result) };
-    case.seed = seed;
-    case.recorded = None;
-    let (_, result) = round_trip(case, context)?;
-    Ok(result)
+    let mut result = case::verify(case, &run, result, args, context);
+    if let Some(seed) = result.moved_seed() {
+        case.seed = seed;
+        case.recorded = None;
+        (_, result) = round_trip(case, context)?;
+    }
+    Ok((run, result, sample))
 }
 
 /// Returns the lines that say what a newly added case shows.
-fn describe_addition(case: &Case, result: &CaseResult, directory: &Path) -> String {
+fn describe_addition(case: &Case, result: &CaseResult, warning: Option<String>) -> String {
     let mut lines = result.notes.clone();
     if lines.is_empty()
         && let Some(rate) = &case.failure_rate
@@ -241,18 +275,14 @@ fn describe_addition(case: &Case, result: &CaseResult, directory: &Path) -> Stri
     if result.verdict() == TestVerdict::Fail {
         let now = case::verdict_label(result.decisive_report());
         lines.push(format!("this case does not pass yet: it fails with {now}"));
-        lines.push(format!("once the bug is fixed, run `{}`", corpus_command("update", directory)));
     }
+    lines.extend(warning);
 
     lines.iter().map(|line| format!("          {line}\n")).collect()
 }
 
-/// Writes a case to `path` in the corpus `directory`. Fails if the file already exists.
-fn write_new_case(case: &Case, path: &Path, directory: &Path) -> Result<(), CommandError> {
-    if path.exists() {
-        return Err(CommandError::bad_input(format!("{} already exists", path.display())));
-    }
-
+/// Writes a case to `path` in the corpus `directory`.
+fn write_case(case: &Case, path: &Path, directory: &Path) -> Result<(), CommandError> {
     // Editors use the `#:schema` directive for validation and completion.
     let has_schema = directory.join(SCHEMA).is_file();
     let head = if has_schema { format!("#:schema ../{SCHEMA}\n") } else { String::new() };
@@ -266,13 +296,13 @@ fn write_new_case(case: &Case, path: &Path, directory: &Path) -> Result<(), Comm
 /// Nothing is stored for a case that should pass but still fails, because fixing the bug will
 /// change its run. A case that should pass always names its system, so that no other can pass it.
 fn record_run(case: &mut Case, sut: &Sut, verdict: TestVerdict, report: &RunReport) {
-    let recording = case::recording(sut, report.hash, report.events);
+    let recording = recording::case_recording(sut, report.hash, report.events);
     case.recorded = (verdict == TestVerdict::Pass).then_some(recording);
     if !case.scenario.expect.must_fail && case.scenario.sut.is_none() {
         case.scenario.sut = Some(sut.name().to_owned());
     }
     if verdict == TestVerdict::Pass && report.verdict == Verdict::Pass {
-        case::add_guard(case, report);
+        case::add_requirements(case, report);
     }
 }
 
@@ -291,11 +321,20 @@ fn case_from_trace(
     path: &Path,
     context: &Context,
 ) -> Result<(Case, Sut), CommandError> {
-    let RecordedRun { run, footer, .. } = traces::read(path, context)?.focus_on_first_violation();
-    let plan = &run.plan;
-    let expect = expectation(args, Vec::from_iter(footer.signature.map(SignaturePattern::from)))?;
+    let RecordedRun { mut run, footer, events, .. } =
+        traces::read(path, context)?.focus_on_first_violation();
+    let mut signature = footer.signature;
+    let mut reason = Case::title_from(&footer.reason);
+    if let Some(target) = &args.selection.violation {
+        let (_, selected) = find_violation(&events, target).map_err(CommandError::bad_input)?;
+        signature = Some(selected.signature.clone());
+        reason = Case::title_from(&selected.message);
+        let known_failures = &mut run.plan.scenario.known_failures;
+        known_failures.retain(|entry| selected.status.known_as() != Some(&entry.name));
+    }
 
-    let reason = case::title(&footer.reason);
+    let plan = &run.plan;
+    let expect = expectation(args, Vec::from_iter(signature.map(SignaturePattern::from)))?;
     let title = match &args.title {
         Some(title) => title.clone(),
         None if reason.is_empty() => format!("{} with seed {}", plan.scenario.name, plan.seed),
@@ -303,7 +342,7 @@ fn case_from_trace(
     };
 
     let report = run.clone().run_to_verdict();
-    let recorded = case::recording(&run.sut, report.hash, report.events);
+    let recorded = recording::case_recording(&run.sut, report.hash, report.events);
     let mut case =
         Case::from_run(title, expect, &plan.scenario, (plan.seed, &plan.faults), recorded);
     case.origin = Some(case::origin(&run));
@@ -338,6 +377,9 @@ fn case_from_case(
     path: &Path,
     context: &Context,
 ) -> Result<(Case, Sut), CommandError> {
+    if args.selection.violation.is_some() {
+        return Err(CommandError::bad_input("--violation needs a trace; a case names its own bug"));
+    }
     let (mut case, run) = find::load_case(path, context)?;
     relax_deadline(&mut case, &run);
 
@@ -350,7 +392,7 @@ fn case_from_case(
         case.scenario.required_coverage.clear();
     } else {
         // The failures that came with the bug must be gone too.
-        case.scenario.known_failures.retain(|entry| entry.name != case::OTHER_FAILURES);
+        case.scenario.known_failures.retain(|entry| entry.name != OTHER_FAILURES);
     }
     if let Some(title) = &args.title {
         case.title.clone_from(title);
@@ -459,7 +501,7 @@ fn verify(
     for (done, path) in entries.iter().enumerate() {
         progress::VERIFIED.set(done as u64, entries.len() as u64);
         let verified = match is_case(path) {
-            true => verify_case(path, &args.known_failures, on_drift, directory, context)?,
+            true => verify_case(path, args, on_drift, directory, context)?,
             false => verify_trace(path, on_drift, context)?,
         };
         tally += verified.tally;
@@ -487,13 +529,14 @@ fn verify(
 
 fn verify_case(
     path: &Path,
-    known_failures: &KnownFailureArgs,
+    args: &CorpusVerifyArgs,
     on_drift: OnDrift,
     directory: &Path,
     context: &Context,
 ) -> Result<VerifiedFile, CommandError> {
-    let (mut case, mut run) = known_failures.load_case(path, context)?;
-    let mut result = case::verify(&case, &run, case::run(&case, &run, context)?, context);
+    let (mut case, mut run) = args.known_failures.load_case(path, context)?;
+    let mut result =
+        case::verify(&case, &run, case::run(&case, &run, context)?, args.guard, context);
 
     let is_valid = result.verdict() == TestVerdict::Pass;
     let is_updated = is_valid
@@ -502,7 +545,7 @@ fn verify_case(
 
     let report = &result.report;
     let mut message = describe(&case, &result);
-    if is_valid && report.verdict == Verdict::Pass && is_unguarded_regression(&case) {
+    if is_valid && report.verdict == Verdict::Pass && requires_nothing(&case) {
         message.push_str("  (no required coverage or checks)");
     }
     message += &case::hash_change_note(&case, &run.sut, report);
@@ -519,8 +562,9 @@ fn verify_case(
     })
 }
 
-fn is_unguarded_regression(case: &Case) -> bool {
-    !case.scenario.expect.must_fail && !case::has_guard(case)
+/// Returns `true` if a regression test would pass whatever its run reaches.
+fn requires_nothing(case: &Case) -> bool {
+    !case.scenario.expect.must_fail && !case::has_requirements(case) && !case.has_guard()
 }
 
 /// Suggests the commands to run after verifying the case at `path`, if it needs attention.
@@ -541,15 +585,15 @@ fn describe(case: &Case, result: &CaseResult) -> String {
     let expect = case.scenario.expect.to_string();
     let report = result.decisive_report();
     match (result.verdict(), &report.verdict) {
+        (TestVerdict::Pass, _) if case.scenario.expect.must_fail => {
+            format!("a known bug, which still fails as expected: {}", case::verdict_label(report))
+        }
         (TestVerdict::Pass, _) => expect,
         (TestVerdict::Nondeterministic, _) => {
             format!("expected {expect}, but the events differ between runs")
         }
         (TestVerdict::Fail, _) => case::describe_failure(result),
-        (TestVerdict::Untested, _) => {
-            let unreached = verification::unreached_guards(case, report).join(", ");
-            format!("the case passes, but no longer reaches {unreached}")
-        }
+        (TestVerdict::Untested, _) => case::describe_untested(case, result),
         (TestVerdict::Inconclusive, Verdict::Pass) => {
             format!("expected {expect}, but the runs were inconclusive")
         }
@@ -563,7 +607,7 @@ fn describe(case: &Case, result: &CaseResult) -> String {
 /// Updates the file of a valid case, and returns `true` if it was changed.
 ///
 /// A known bug that has moved gets the seed that now fails, and `result` becomes that of the new
-/// seed. Its failure rate is measured if the bug has moved, or if the case has no rate.
+/// seed.
 ///
 /// If the case has no recorded hash, one is only added if `corpus add` created the case before its
 /// bug was fixed. Handwritten cases don't get one, because they don't pin a trace.
@@ -577,7 +621,6 @@ fn update_case(
     let old = case.clone();
     if let Some(seed) = result.moved_seed() {
         case.seed = seed;
-        case.failure_rate = None;
         let known_failures = run.plan.scenario.known_failures.clone();
         *run = PlannedRun::new(&run.sut, &case.scenario, seed, &[]);
         run.plan.scenario.add_known_failures(known_failures);
@@ -587,60 +630,46 @@ fn update_case(
             return Ok(false);
         }
     }
-    if case.scenario.expect.must_fail && case.failure_rate.is_none() {
-        case.failure_rate = verification::measure(case, run, &|_| true);
-    }
 
+    // A known bug that only another guard still shows has no run worth recording.
     let report = &result.report;
-    if case::has_drifted(case, report) {
-        case.recorded = Some(case::recording(&run.sut, report.hash, report.events));
+    let awaited_fix = case.recorded.is_none() && case.origin.is_some();
+    if result.failed.is_none() && (awaited_fix || case::has_drifted(case, report)) {
+        case.recorded = Some(recording::case_recording(&run.sut, report.hash, report.events));
+    }
+    if *case == old {
+        return Ok(false);
     }
 
     let text = String::from_utf8_lossy(&squall::internal::lookup::read(path)?).into_owned();
-    let updated = match text.strip_suffix(&old.to_toml()) {
-        Some(head) if old.recorded.is_none() => {
-            record_run(case, &run.sut, TestVerdict::Pass, report);
-            format!("{head}{}", case.to_toml())
-        }
-        _ if *case == old => return Ok(false),
-        _ => replace_measurements(&text, case).ok_or_else(|| {
-            CommandError::bad_input(format!("cannot update the case {}", path.display()))
-        })?,
-    };
-
+    let updated = replace_recording(&text, case).ok_or_else(|| {
+        CommandError::bad_input(format!("cannot update the case {}", path.display()))
+    })?;
     saved_runs::write_atomically(path, |out| out.write_all(updated.as_bytes()))?;
     Ok(true)
 }
 
-/// Returns the text of a case file with the seed, the failure rate and the `recorded` table of
-/// `case`. The comments and the layout of a TOML file are preserved.
-fn replace_measurements(text: &str, case: &Case) -> Option<String> {
-    const RATE: &str = "failure-rate";
-
+/// Returns the text of a case file with the seed and the `recorded` table of `case`. The comments and
+/// the layout of a TOML file are preserved.
+fn replace_recording(text: &str, case: &Case) -> Option<String> {
     let new: toml::Table = toml::from_str(&case.to_toml()).ok()?;
     if let Ok(mut document) = serde_json::from_str::<serde_json::Value>(text) {
-        for key in ["seed", RATE, "recorded"].into_iter().filter(|key| new.contains_key(*key)) {
+        for key in ["seed", "recorded"].into_iter().filter(|key| new.contains_key(*key)) {
             document[key] = json!(new[key]);
         }
         return Some(format!("{document:#}\n"));
     }
 
-    // An inline table is replaced as a whole, because a failure rate can gain or lose keys.
     let old = DeTable::parse(text).ok()?.into_inner();
     let seed = old.get("seed")?.span();
     let line_end = seed.end + text[seed.end..].lines().next().unwrap_or_default().len();
     let mut edits = vec![(seed, new["seed"].to_string())];
-    for name in [RATE, "recorded"] {
-        let Some(table) = new.get(name) else { continue };
-        match old.get(name) {
-            None => edits.push((line_end..line_end, format!("\n{name} = {table}"))),
-            Some(inline) if text[inline.span()].starts_with('{') => {
-                edits.push((inline.span(), table.to_string()))
-            }
-            Some(section) => {
-                for (key, value) in section.get_ref().as_table()? {
-                    edits.push((value.span(), table.get(&**key.get_ref())?.to_string()));
-                }
+    match (new.get("recorded"), old.get("recorded")) {
+        (None, _) => {}
+        (Some(table), None) => edits.push((line_end..line_end, format!("\nrecorded = {table}"))),
+        (Some(table), Some(old_table)) => {
+            for (key, value) in old_table.get_ref().as_table()? {
+                edits.push((value.span(), table.get(&**key.get_ref())?.to_string()));
             }
         }
     }
@@ -713,25 +742,23 @@ mod tests {
     use super::*;
 
     #[test]
-    fn measurements_are_replaced_in_any_layout() {
+    fn recording_is_replaced_in_any_layout() {
         let case = "squall-case = '1.2'\ntitle = 'x'\nexpect = { verdict = 'pass' }\nseed = 5\n\
-                    failure-rate = { failed = 1, seeds = 2 }\n\
                     recorded = { squall = '2', system = 'a \\ b', hash = '0123456789ab', events = 12 }";
         let case = squall_scenario::parse_case("x.case.toml", case, &[]).unwrap();
 
         let inline = "# Kept.\nrecorded = { hash = 'old', events = 3 } # Too.\nseed = 1 # And.\n";
-        let expected = "# Kept.\nrecorded = { events = 12, hash = \"0123456789ab\", \
-                        squall = \"2\", system = 'a \\ b' } # Too.\n\
-                        seed = 5 # And.\nfailure-rate = { failed = 1, seeds = 2 }\n";
-        assert_eq!(replace_measurements(inline, &case).as_deref(), Some(expected));
+        let expected = "# Kept.\nrecorded = { hash = \"0123456789ab\", events = 12 } # Too.\n\
+                        seed = 5 # And.\n";
+        assert_eq!(replace_recording(inline, &case).as_deref(), Some(expected));
 
-        let tables = "seed = 1\n[failure-rate]\nseeds = 9\n[recorded]\nsystem = ''\nsquall = ''\n";
-        let tables: toml::Value =
-            toml::from_str(&replace_measurements(tables, &case).unwrap()).unwrap();
-        assert_eq!(tables["recorded"]["system"].as_str(), Some("a \\ b"));
-        assert_eq!(tables["failure-rate"]["seeds"].as_integer(), Some(2));
+        for text in ["seed = 1\n[recorded]\nsystem = ''\n", "seed = 1 # No table.\n[cluster]\n"] {
+            let new: toml::Value =
+                toml::from_str(&replace_recording(text, &case).unwrap()).unwrap();
+            assert_eq!(new["recorded"]["system"].as_str(), Some("a \\ b"));
+        }
 
-        let json = replace_measurements(r#"{ "seed": 1, "recorded": {} }"#, &case).unwrap();
+        let json = replace_recording(r#"{ "seed": 1, "recorded": {} }"#, &case).unwrap();
         assert!(json.contains("\"seed\": 5") && json.contains("\"events\": 12"), "{json}");
     }
 }

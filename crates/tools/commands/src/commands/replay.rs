@@ -9,9 +9,9 @@
 //! - The events differ in any other way, so the recording no longer reproduces. If it had a
 //!   failure, its faults are then verified like a case.
 //!
-//! A case is run and compared only with its expected verdict. If its own seed doesn't have its bug,
-//! other seeds run too.
+//! The replay of a case is in [`case_file`].
 
+mod case_file;
 mod server;
 
 use std::path::{Path, PathBuf};
@@ -20,7 +20,7 @@ use clap::Args as ClapArgs;
 use squall::Sut;
 use squall::internal::planned_run::PlannedRun;
 use squall::internal::recording;
-use squall::internal::verification::{self, CaseResult};
+use squall::internal::verification::CaseResult;
 use squall_scenario::parse::quantity::parse_duration;
 use squall_scenario::{Case, KnownFailure};
 use squall_server::Server;
@@ -28,17 +28,17 @@ use squall_simulator::operator::{Moment, OPERATOR};
 use squall_sweep::RunRecord;
 use squall_sweep::workers::protocol::Job;
 use squall_system::NodeId;
-use squall_trace::{Event, Question, Status, Tally, TestVerdict, Verdict};
+use squall_trace::{Event, TestVerdict, Verdict};
 
 use self::server::Stop;
-use crate::args::OutputArgs;
+use crate::args::{GuardArgs, OutputArgs};
 use crate::context::Context;
 use crate::execution::breakpoint::Breakpoint;
 use crate::execution::case;
 use crate::execution::logs::{self, LogArgs};
 use crate::execution::{record, rerun};
 use crate::input::find;
-use crate::input::known_failures::{KnownFailureArgs, add_other_bugs};
+use crate::input::known_failures::KnownFailureArgs;
 use crate::input::registry::server::keeping_data;
 use crate::input::traces::{self, RecordedRun, ReplayResult};
 use crate::printing::output::{self, Color, CommandError, Format, Style, detail};
@@ -71,6 +71,8 @@ pub(crate) struct ReplayArgs {
     keep_data: Option<PathBuf>,
     #[command(flatten)]
     known_failures: KnownFailureArgs,
+    #[command(flatten)]
+    guard: GuardArgs,
     #[command(flatten)]
     log: LogArgs,
     #[command(flatten)]
@@ -156,7 +158,7 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
     args.log.activate()?;
     let path = saved_runs::resolve(&args.target)?;
     if find::is_case(&path)? {
-        return replay_case(args, &path, context);
+        return case_file::replay(args, &path, context);
     }
 
     let known_failures = args.known_failures.read(context)?;
@@ -198,7 +200,7 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
         && result.tally.nondeterministic == 0
         && let Some(case) = recorded.failure_case()
     {
-        let others = verify_failure(&case, &sut, known_failures, context);
+        let others = verify_failure(&case, &sut, known_failures, args.guard, context);
         result.tally = others.tally;
         json = RunRecord {
             verdict: result.verdict(),
@@ -270,12 +272,13 @@ fn verify_failure(
     case: &Case,
     sut: &Sut,
     known_failures: Vec<KnownFailure>,
+    args: GuardArgs,
     context: &Context,
 ) -> CaseResult {
     let mut saved = PlannedRun::new(sut, &case.scenario, case.seed, &[]);
-    add_other_bugs(&mut saved.plan.scenario, known_failures);
+    saved.plan.scenario.add_other_bugs(known_failures);
 
-    case::verify(case, &saved, CaseResult::new(case, saved.clone().run_to_verdict()), context)
+    case::verify(case, &saved, CaseResult::new(case, saved.clone().run_to_verdict()), args, context)
 }
 
 /// Describes the search of other seeds for the failure that a trace `was` recorded with.
@@ -379,116 +382,4 @@ fn describe_build_change(recorded: &RecordedRun) -> Option<String> {
         return None;
     }
     Some(format!("another build wrote this trace: {}; now {}", then.join(", "), now.join(", ")))
-}
-
-/// Runs a case and prints the result. A failure produces exit code 100 even if it is known or expected.
-fn replay_case(args: &ReplayArgs, path: &Path, context: &Context) -> Result<u8, CommandError> {
-    let (case, mut run) = args.known_failures.load_case(path, context)?;
-    let server = context.systems.server(&case.scenario, context.color)?;
-    args.announce(&run, &case.title, context.color);
-
-    // A case has no events, so the moment refers to a run on this host, as in `inspect`.
-    let saved = run.clone();
-    let mut events = Vec::new();
-    if args.break_at.is_some() && server.is_some() {
-        let (report, ()) = run.run_to_verdict_with(|run| {
-            events.clear();
-            Ok::<_, CommandError>((run.simulate_once(&mut |event| events.push(event.clone())), ()))
-        })?;
-        squall::internal::check_setup(&report)?;
-        if !case::hash_change_note(&case, &run.sut, &report).is_empty() {
-            output::eprint_line(
-                "warning: the case runs differently than when it was saved; take the moment from `inspect`",
-            );
-        }
-    }
-    match (args.stop(&run, server.as_ref(), &events)?, &args.exec) {
-        (Some(stop), Some(script)) => {
-            let code = stop.exec(script)?;
-            return code.ok_or_else(|| {
-                CommandError::new(
-                    TestVerdict::Nondeterministic.exit_code(),
-                    "two runs of the case differ",
-                )
-            });
-        }
-        (Some(stop), None) => stop.write_cores()?,
-        (None, _) => {}
-    }
-
-    // Neither the probes nor the other seeds may overwrite the data of the saved one.
-    let mut debugged = run.clone();
-    args.keep_data(&mut debugged, server.as_ref())?;
-    let (report, ()) = run.run_to_verdict_with(|run| {
-        debugged.plan.clone_from(&run.plan);
-        args.debug(&debugged, server.as_ref(), context, || {
-            Ok((debugged.simulate_once(&mut |_| {}), ()))
-        })
-    })?;
-    let mut result = case::judge(&case, &run, report, context)?;
-    logs::print_backtrace(&result.report);
-
-    // A panic that has only moved to another line is still the expected one.
-    let events = case.recorded.as_ref().map_or(result.report.events, |recorded| recorded.events);
-    if result.tally.not_reproduced > 0
-        && traces::has_panic_moved(case.scenario.expect.signatures.first(), events, &result.report)
-    {
-        result.tally = Tally { failed: 0, tolerated: 1, not_reproduced: 0, ..result.tally };
-    }
-
-    let result = case::verify(&case, &saved, result, context);
-    let verdict = result.tally.verdict(Question::AnyViolation);
-    let record = RunRecord { verdict, ..case::to_record(&result, &case, &saved, path) };
-
-    let mut text = render_text(&case, &run.sut, &result, context.color.on_stdout());
-    if let Some(advice) = case::advise_on_other_failure(&result, &record, None) {
-        text.extend(advice.iter().map(|line| format!("  {line}\n")));
-    } else if let Some(command) = case::next_command(&result, path) {
-        let command = command + &args.known_failures.to_flag();
-        text += &detail(if result.failed.is_some() { "reproduce" } else { "sweep" }, &command);
-    }
-
-    output::print_result(&match args.output.result.format {
-        Format::Human => text,
-        Format::Json => record.to_line(),
-    })?;
-    Ok(verdict.exit_code())
-}
-
-fn render_text(case: &Case, sut: &Sut, result: &CaseResult, color: bool) -> String {
-    let report = &result.report;
-    let expect = case.scenario.expect.to_string();
-    let now = case::verdict_label(result.decisive_report());
-    let moved = case::hash_change_note(case, sut, report);
-    let hash = squall_trace::format_hash(report.hash);
-    let same = match (&case.recorded, moved.is_empty()) {
-        (Some(_), true) => format!("same hash {hash}"),
-        _ => format!("hash {hash}{moved}"),
-    };
-
-    let text = match result.verdict() {
-        TestVerdict::Pass if case.scenario.expect.must_fail => {
-            format!("{now}  as expected, {same}")
-        }
-        TestVerdict::Pass => match report.verdict.violations().first().map(|found| &found.status) {
-            Some(Status::Known(name)) => format!("{now}  known failure: {name}, {same}"),
-            _ => format!("as expected, {same}"),
-        },
-        TestVerdict::NoRepro => format!(
-            "does not reproduce: expected {expect}, but the verdict is now {now}\n          {same}"
-        ),
-        TestVerdict::Fail => case::describe_failure(result),
-        TestVerdict::Untested => {
-            let unreached = verification::unreached_guards(case, report).join(", ");
-            format!("the case passes, but no longer reaches {unreached}\n          {same}")
-        }
-        TestVerdict::Nondeterministic => {
-            format!("a fresh process produced different events; expected {expect}")
-        }
-        _ => format!("expected {expect}, {same}"),
-    };
-
-    let label = output::verdict(result.tally.verdict(Question::AnyViolation), color);
-    let others = result.other_seeds_note();
-    format::wrap_lines(&format!("{label}  {text}{others}\n"))
 }

@@ -35,7 +35,7 @@ use crate::execution::logs::{self, LogArgs};
 use crate::execution::signals::Signals;
 use crate::execution::{record, rerun, shrinking};
 use crate::input::find::LoadedScenario;
-use crate::input::known_failures::{KnownFailureArgs, add_other_bugs};
+use crate::input::known_failures::KnownFailureArgs;
 use crate::input::registry::server::{recall_failures, trial_notes};
 use crate::input::{find, project, trust};
 use crate::printing::output::{self, Color, CommandError, Format, Style};
@@ -202,7 +202,7 @@ fn load_scenario(args: &RunArgs, context: &Context) -> Result<LoadedScenario, Co
 
     let mut loaded = find::load_scenario(&args.scenario, &args.overrides(), context)?;
     project::check_system(&loaded.scenario, context.systems.default_sut())?;
-    add_other_bugs(&mut loaded.scenario, known_failures);
+    loaded.scenario.add_other_bugs(known_failures);
 
     // Squall tries out a server binary before its first use. Remind the user of any problems it saw.
     if let Some(server) = context.systems.server(&loaded.scenario, context.color)? {
@@ -387,7 +387,7 @@ fn unmet_expectation(plan: &Plan, case: Option<&Case>, report: &RunReport) -> Op
     // A case lists the situations that led to its bug, such as a leader change. If the run no longer
     // gets into them, its pass doesn't show that the bug is fixed.
     let unreached =
-        case.map(|case| verification::unreached_guards(case, report)).unwrap_or_default();
+        case.map(|case| verification::unreached_requirements(case, report)).unwrap_or_default();
     if !unreached.is_empty() {
         return Some(format!("the case no longer reaches {}", unreached.join(", ")));
     }

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::Args as ClapArgs;
+use squall::internal::guard;
 
 use crate::args::{OutputArgs, ViolationArgs, parse_duration};
 use crate::context::Context;
@@ -27,7 +28,7 @@ pub(crate) struct ShrinkArgs {
     pub(crate) out: Option<PathBuf>,
     /// Stop after simulating this many events, such as 500k or 100M, and keep the smallest case
     /// found. About six runs are always needed. [default: 8M, unless --budget is given]
-    #[arg(long, value_name = "N", value_parser = shrinking::parse_event_count)]
+    #[arg(long, value_name = "N", value_parser = guard::parse_event_count)]
     pub(crate) max_events: Option<u64>,
     /// Stop after this much wall-clock time, such as 30s, which makes the result depend on the
     /// machine. For a server, more than 5m continues once no fault can be removed. [default: 5m,

@@ -15,6 +15,7 @@ mod args;
 mod driver;
 mod manifest;
 mod merge;
+pub(crate) mod origin;
 mod progress;
 mod reports;
 mod result;

@@ -7,17 +7,20 @@ use std::path::Path;
 
 use serde_json::json;
 use squall::Sut;
+use squall::internal::guard::{self, Budget, Sample};
 use squall::internal::lookup::ScenarioFile;
 use squall::internal::planned_run::PlannedRun;
-use squall::internal::recording;
+use squall::internal::recording::case_recording;
 use squall::internal::verification::{self, CaseResult};
-use squall_scenario::{Case, CaseOrigin, CaseRecording, KnownFailure};
+use squall_scenario::{Case, CaseOrigin, GuardKind, KnownFailure, OTHER_FAILURES, Scenario};
 use squall_simulator::RunReport;
 use squall_sweep::RunRecord;
 use squall_sweep::format::TEXT_COLUMN;
 use squall_sweep::text::SYMPTOM_HINT;
 use squall_trace::{CheckId, Violation};
 
+use crate::args::GuardArgs;
+use crate::commands::sweep::origin::swept_origin;
 use crate::context::Context;
 use crate::execution::{record, rerun};
 use crate::input::{find, project};
@@ -61,23 +64,83 @@ pub(crate) fn verify(
     case: &Case,
     saved: &PlannedRun,
     result: CaseResult,
+    args: GuardArgs,
     context: &Context,
 ) -> CaseResult {
-    result.verify(case, saved, &|origin| {
-        let loaded = find::load_scenario(&origin.scenario, &origin.overrides, context);
-        loaded.map(|loaded| loaded.scenario).map_err(|error| error.message)
-    })
+    let budget = Budget::new(saved, args.max_events);
+    result.verify(case, saved, budget, &|origin| load_origin(origin, context))
+}
+
+/// Measures the guards of a case that was made from the file `source`; see [`guard::measure`].
+pub(crate) fn measure(
+    case: &mut Case,
+    saved: &PlannedRun,
+    source: &Path,
+    budget: Budget,
+    keep_going: &dyn Fn() -> bool,
+    context: &Context,
+) -> Option<Sample> {
+    // A server's sweep mixes themes, but its origin has only the theme that has failed.
+    let mut swept = None;
+    if !budget.is_server
+        && let Some((scenario, sample)) = swept_origin(source, case)
+    {
+        case.origin_copy = Some(scenario);
+        swept = Some(sample);
+    }
+    guard::measure(case, saved, budget, swept, &|origin| load_origin(origin, context), keep_going)
+}
+
+fn load_origin(origin: &CaseOrigin, context: &Context) -> Result<Scenario, String> {
+    let loaded = find::load_scenario(&origin.scenario, &origin.overrides, context);
+    loaded.map(|loaded| loaded.scenario).map_err(|error| error.message)
+}
+
+/// Returns a warning if the `sample` of the new case at `path` shows that a pass would be untested.
+/// Any further line of it is indented.
+pub(crate) fn warn_if_too_rare(sample: Sample, run: &PlannedRun, path: &Path) -> Option<String> {
+    let events = guard::format_event_count(sample.needed_events(Budget::new(run, None))?);
+    if sample.failed > 0 {
+        return Some(format!(
+            "this bug is so rare that the case is UNTESTED, unless you verify it with \
+             --max-events {events}"
+        ));
+    }
+    Some(format!(
+        "no other seed has failed, so the case will be UNTESTED once it passes. While the bug is \
+         present, measure for longer:\n          {} corpus add {} --expect pass --max-events {events}",
+        invocation::command_name(),
+        format::quote_path(path),
+    ))
+}
+
+/// Returns the lines that say why a case is [untested](squall_trace::TestVerdict::Untested).
+pub(crate) fn describe_untested(case: &Case, result: &CaseResult) -> String {
+    if !result.has_too_few_seeds {
+        let unreached = verification::unreached_requirements(case, &result.report).join(", ");
+        return format!("the case passes, but no longer reaches {unreached}");
+    }
+
+    let remedy = match &case.failure_rate {
+        Some(rate) if rate.failed > 0 => "raise --max-events",
+        _ => "put the bug back, and `corpus add` the case with a larger --max-events",
+    };
+    format!("no seed fails, but they might all pass with the bug too; {remedy}")
 }
 
 /// Returns the command that reproduces the failure of another seed, or else the one that sweeps
 /// the origin. `path` is the case's file.
 pub(crate) fn next_command(result: &CaseResult, path: &Path) -> Option<String> {
-    let Some(failed) = &result.failed else {
-        return result.sweep_command(&invocation::command_name());
-    };
+    let program = invocation::command_name();
+    let Some(failed) = &result.failed else { return result.sweep_command(&program) };
 
-    let path = path.to_string_lossy();
-    let scenario = result.origin.as_ref().map_or(&*path, |origin| &origin.scenario);
+    // `run` can't select a scenario that is stored inside a case, but `replay` gets to the same seed.
+    let file = path.to_string_lossy();
+    let scenario = match (&failed.scenario, failed.guard) {
+        (Some(name), _) => name,
+        (None, GuardKind::Case) => &*file,
+        (None, _) => return Some(format!("{program} replay {}", format::quote_path(path))),
+    };
     Some(invocation::reproduce_command(scenario, failed.run.plan.seed, &failed.run.overrides))
 }
 
@@ -141,7 +204,7 @@ pub(crate) fn to_record(
         verdict: result.verdict(),
         reason: (!reasons.is_empty()).then(|| reasons.join("; ")),
         file: Some(path.to_owned()),
-        details: json!({ "unreached": verification::unreached_guards(case, &result.report) }),
+        details: json!({ "unreached": verification::unreached_requirements(case, &result.report) }),
         ..record
     }
 }
@@ -157,16 +220,17 @@ pub(crate) fn origin(run: &PlannedRun) -> CaseOrigin {
 
 /// Returns `true` if the case requires its run to reach any coverage point or to test any
 /// check.
-pub(crate) fn has_guard(case: &Case) -> bool {
+pub(crate) fn has_requirements(case: &Case) -> bool {
     !case.required_checks.is_empty() || !case.scenario.required_coverage.is_empty()
 }
 
 /// Adds requirements to a passing case, so that it keeps testing the same behavior.
 ///
 /// A future run only counts if it reaches every coverage point that this run reached, and tests
-/// the check that used to fail. Does nothing if the case already has requirements.
-pub(crate) fn add_guard(case: &mut Case, report: &RunReport) {
-    if has_guard(case) {
+/// the check that used to fail. Does nothing if the case already has requirements, or if
+/// it has a guard, whose failure rate says what a pass is worth.
+pub(crate) fn add_requirements(case: &mut Case, report: &RunReport) {
+    if has_requirements(case) || case.has_guard() {
         return;
     }
 
@@ -181,9 +245,6 @@ pub(crate) fn has_drifted(case: &Case, report: &RunReport) -> bool {
     let hash = squall_trace::format_hash(report.hash);
     case.recorded.as_ref().is_some_and(|recorded| recorded.hash != hash)
 }
-
-/// The name of the known failure in which a new case lists the other failures of its run.
-pub(crate) const OTHER_FAILURES: &str = "seen-with-this-bug";
 
 /// Makes the `violations` that a case is not about known failures of that case. Returns `true` if
 /// there were any that it didn't list yet.
@@ -218,7 +279,7 @@ pub(crate) fn list_other_failures(case: &mut Case, sut: &Sut, mut report: RunRep
     const MAX_RERUNS: usize = 8;
 
     for _ in 0..MAX_RERUNS {
-        let has_bug = case.scenario.expect.must_fail && verification::has_bug(case, &report);
+        let has_bug = case.scenario.expect.must_fail && guard::has_bug(case, &report);
         if !has_bug || !tolerate(case, report.verdict.violations()) {
             break;
         }
@@ -226,7 +287,7 @@ pub(crate) fn list_other_failures(case: &mut Case, sut: &Sut, mut report: RunRep
         report = PlannedRun::new(sut, &case.scenario, case.seed, &[]).run_to_verdict();
     }
 
-    case.recorded = Some(recording(sut, report.hash, report.events));
+    case.recorded = Some(case_recording(sut, report.hash, report.events));
     report
 }
 
@@ -237,25 +298,6 @@ pub(crate) fn drop_unused_known_failures(case: &mut Case, report: &RunReport) {
     case.scenario.known_failures.retain(|entry| used.contains(&*entry.name));
 }
 
-/// Returns the provenance to store in a case file: the Squall and system versions, and the run's
-/// trace hash and event count.
-pub(crate) fn recording(sut: &Sut, hash: u64, events: u64) -> CaseRecording {
-    let build = recording::build_info(sut);
-    CaseRecording {
-        squall: build.squall,
-        system: format!("{} {}", build.system, build.system_version),
-        hash: squall_trace::format_hash(hash),
-        events,
-    }
-}
-
-/// Shortens a violation message to a one-line case title.
-pub(crate) fn title(message: &str) -> String {
-    // A server's message often ends with its cause, after a long log line.
-    const MAX_CHARS: usize = 320;
-    format::truncate(&format::one_line(message), MAX_CHARS)
-}
-
 /// Returns the signature of a failed run, and `pass` or `inconclusive` otherwise.
 pub(crate) fn verdict_label(report: &RunReport) -> String {
     report.verdict.signature().as_deref().unwrap_or(report.verdict.name()).to_owned()
@@ -264,7 +306,7 @@ pub(crate) fn verdict_label(report: &RunReport) -> String {
 /// Returns a further line of output if the trace hash differs from the one stored in the case, and
 /// an empty string otherwise.
 pub(crate) fn hash_change_note(case: &Case, sut: &Sut, report: &RunReport) -> String {
-    let now = recording(sut, report.hash, report.events);
+    let now = case_recording(sut, report.hash, report.events);
     let cause = match &case.recorded {
         Some(then) if then.system != now.system && then.hash != now.hash => {
             format!("the system changed from {} to {}", then.system, now.system)

@@ -1,10 +1,9 @@
 //! Minimizes a failing run, for `squall shrink` and the `--shrink` flag.
 //!
 //! The search itself is in the simulator. This module saves the best case periodically, so that an
-//! interrupted search loses little. The final case is verified in a fresh process, and then run
-//! with other seeds to measure its failure rate.
+//! interrupted search loses little. The final case is verified in a fresh process, and then
+//! its [guards](squall::internal::guard) are measured.
 
-use std::cell::Cell;
 use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
@@ -12,11 +11,15 @@ use std::time::{Duration, Instant};
 
 use serde_json::json;
 use squall::Sut;
-use squall::internal::lookup;
+use squall::internal::guard::{self, Budget};
 use squall::internal::planned_run::PlannedRun;
-use squall::internal::verification::{self, CaseResult};
+use squall::internal::verification::CaseResult;
+use squall::internal::{lookup, recording};
 use squall_report::why::{ExplainTarget, find_violation};
-use squall_scenario::{Case, CaseOrigin, Expectation, KnownFailure, Plan, Scenario, fault_to_json};
+use squall_scenario::{
+    Case, CaseOrigin, Expectation, KnownFailure, MAX_SCENARIO_BYTES, OTHER_FAILURES, Plan,
+    Scenario, fault_to_json,
+};
 use squall_simulator::shrink::{
     DEFAULT_MAX_EVENTS, RunSize, ShrinkCandidate, ShrinkProgress, ShrinkResult, TRIGGER_PASS,
 };
@@ -26,6 +29,7 @@ use squall_trace::{
     CheckId, Event, InconclusiveCause, Question, Signature, Tally, TestVerdict, Verdict,
 };
 
+use crate::commands::sweep::origin::results_directory;
 use crate::context::Context;
 use crate::execution::signals::Signals;
 use crate::execution::{case, record, status};
@@ -117,15 +121,6 @@ impl ShrinkLimits {
     }
 }
 
-/// Parses a number of events, with an optional suffix for thousands or millions.
-pub(crate) fn parse_event_count(text: &str) -> Result<u64, String> {
-    let scaled = |(suffix, scale): (&str, u64)| {
-        text.strip_suffix(suffix)?.parse::<u64>().ok()?.checked_mul(scale)
-    };
-    let count = [("", 1), ("k", 1_000), ("M", 1_000_000)].into_iter().find_map(scaled);
-    count.ok_or_else(|| "expected a number of events, such as 500k or 100M".to_owned())
-}
-
 /// The percentage of the time budget after which the search ends.
 const SEARCH_END_PERCENT: u32 = 70;
 
@@ -139,8 +134,8 @@ const MEASUREMENT_END_PERCENT: u32 = 95;
 /// The flag that a result suggests for a longer search of an expensive system.
 const LONGER_SEARCH: &str = "--budget 30m";
 
-/// The number of other seeds with which the failure rate of a quickly shrunk case is measured.
-const QUICK_SEEDS: u64 = 10;
+/// The directory for the files that come with a case, unless Squall owns the case's own directory.
+const EXTRAS_DIRECTORY: &str = ".squall/shrunk";
 
 /// Minimum time between saves of the best case so far.
 const SAVE_INTERVAL: Duration = Duration::from_millis(500);
@@ -155,6 +150,8 @@ struct FailingRun {
     sut: Sut,
     plan: Plan,
     origin: Option<CaseOrigin>,
+    /// The case that is being shrunk, if the run comes from one.
+    source_case: Option<Case>,
 }
 
 impl FailingRun {
@@ -165,7 +162,7 @@ impl FailingRun {
     fn select(&mut self, target: &ExplainTarget, events: &[Event]) -> Result<(), CommandError> {
         let (_, selected) = find_violation(events, target).map_err(CommandError::bad_input)?;
         self.signature.clone_from(&selected.signature);
-        self.title = case::title(&selected.message);
+        self.title = Case::title_from(&selected.message);
 
         let scenario = &mut self.plan.scenario;
         scenario.known_failures.retain(|entry| selected.status.known_as() != Some(&entry.name));
@@ -177,7 +174,7 @@ impl FailingRun {
         if !others.is_empty() {
             let reason = "The original run also had these failures.";
             scenario.add_known_failures(vec![KnownFailure::new(
-                case::OTHER_FAILURES,
+                OTHER_FAILURES,
                 reason,
                 Vec::from_iter(others),
             )]);
@@ -207,6 +204,8 @@ pub(crate) struct ShrinkOutput {
     /// Unrelated failures found while shrinking: the signature of each, and the path of the case
     /// file saved for it.
     other_failures: Vec<(Signature, PathBuf)>,
+    /// The warning that the bug is too rare for the case to guard against it.
+    warning: Option<String>,
     /// The path of the HTML report.
     html_report: Option<PathBuf>,
     limits: ShrinkLimits,
@@ -280,29 +279,23 @@ pub(crate) fn shrink_and_save(
     failure.signature.clone_from(&shrunk.signature);
     let (mut case, run, record) = verified_case(&failure, &shrunk, context)?;
 
-    // The search may have used up its events, so the measurement gets at least a quarter more.
+    // The measurement has events of its own, because the search may have used up its limit.
     let deadline = search_limits.wall / 100 * MEASUREMENT_END_PERCENT;
-    let spare_events = limits.events.saturating_sub(shrunk.events).max(limits.events / 4);
-    let max_seeds = if shrunk.is_thorough { u64::MAX } else { QUICK_SEEDS };
-    let seeds = Cell::new(0);
-    let keep_going = |events| {
-        seeds.set(seeds.get() + 1);
-        seeds.get() <= max_seeds
-            && events <= spare_events
-            && !signals.received()
-            && started.elapsed() < deadline
-    };
-    case.failure_rate = verification::measure(&case, &run, &keep_going);
+    let keep_going = || !signals.received() && started.elapsed() < deadline;
+    let mut budget = Budget::new(&run, None);
+    budget.events = budget.events.min(limits.events.max(guard::SLOW_BUDGET));
+    let sample = case::measure(&mut case, &run, source, budget, &keep_going, context);
+    let warning = sample.and_then(|sample| case::warn_if_too_rare(sample, &run, &path));
 
     let text = write(&path, &case, &shrunk.timing_notes)?;
 
+    let extras = extras_directory(if is_file { &path } else { source }, &case);
     let mut page = None;
     if is_file {
-        page = html::save_for_case(&path, &text, source, context);
+        page = html::save_for_case(&path, &text, &extras, source, context);
         saved_runs::mark_shrunk(&path);
     }
-    let sibling = if is_file { &path } else { source };
-    let other_failures = save_other_failures(&failure, &shrunk, sibling, source)?;
+    let other_failures = save_other_failures(&failure, &shrunk, &extras, source)?;
 
     Ok(ShrinkOutput {
         record,
@@ -312,8 +305,23 @@ pub(crate) fn shrink_and_save(
         html_report: page,
         limits,
         other_failures,
+        warning,
         wall: started.elapsed(),
     })
+}
+
+/// Returns the directory for the report and the other failures of a `case` that is saved at `path`.
+/// Nobody has asked for those files, so they must not end up among the user's sources.
+fn extras_directory(path: &Path, case: &Case) -> PathBuf {
+    let is_own = path.components().any(|part| part.as_os_str() == ".squall")
+        || results_directory(path).is_some();
+    match path.parent() {
+        Some(directory) if is_own => directory.to_owned(),
+        _ => {
+            let hash = case.recorded.as_ref().map_or("", |recorded| &recorded.hash[..6]);
+            Path::new(EXTRAS_DIRECTORY).join(hash)
+        }
+    }
 }
 
 /// Searches for the smallest run that has the failure. If a `checkpoint` file is given, the best
@@ -351,7 +359,7 @@ fn search(
         {
             written = Instant::now();
             let case = candidate_case(failure, &failure.title, progress.signature, progress.best);
-            write_error = write(path, &case, &[]).err();
+            write_error = write(path, &with_guards(case, failure), &[]).err();
         }
 
         write_error.is_none() && !signals.received() && started.elapsed() < time_limit
@@ -435,14 +443,15 @@ fn failure_of_case(source: &Path, context: &Context) -> Result<FailingRun, Comma
 
     // Shrink a new violation if the case has gained one, and otherwise the one that it expects.
     let report = run.run_to_verdict();
-    let violation =
-        report.verdict.violations().first().filter(|_| verification::has_bug(&case, &report));
+    let violation = report.verdict.violations().first().filter(|_| guard::has_bug(&case, &report));
     let Some(signature) = violation.map(|found| found.signature.clone()) else {
         return Err(not_reproduced_error(expected, &case::verdict_label(&report)));
     };
 
     let plan = run.sut.with_minimum_voters(&run.plan).into_owned();
-    Ok(FailingRun { title: case.title, signature, sut: run.sut, plan, origin: case.origin })
+    let title = case.title.clone();
+    let origin = case.origin.clone();
+    Ok(FailingRun { title, signature, sut: run.sut, plan, origin, source_case: Some(case) })
 }
 
 fn failure_of_trace(source: &Path, context: &Context) -> Result<FailingRun, CommandError> {
@@ -456,8 +465,8 @@ fn failure_of_trace(source: &Path, context: &Context) -> Result<FailingRun, Comm
         )));
     };
 
-    let title = case::title(&footer.reason);
-    Ok(FailingRun { title, signature, sut, plan, origin })
+    let title = Case::title_from(&footer.reason);
+    Ok(FailingRun { title, signature, sut, plan, origin, source_case: None })
 }
 
 /// Converts an intermediate result of shrinking to a case. The case has not been rerun yet, so it
@@ -471,10 +480,29 @@ fn candidate_case(
     let expect = Expectation::failure(signature.clone());
     let plan = squall_simulator::build_plan(&candidate.scenario, candidate.seed);
     let run = (candidate.seed, plan.faults.as_slice());
-    let recorded = case::recording(&failure.sut, 0, 0);
+    let recorded = recording::case_recording(&failure.sut, 0, 0);
     let scenario = without_default_options(&failure.sut, &candidate.scenario);
     let case = Case::from_run(title.to_owned(), expect, &scenario, run, recorded);
     Case { origin: failure.origin.clone(), recorded: None, ..case }
+}
+
+/// Adds the guards that the `failure` offers to its shrunk `case`.
+fn with_guards(mut case: Case, failure: &FailingRun) -> Case {
+    let Plan { scenario, seed, faults, .. } = &failure.plan;
+    let recorded = recording::case_recording(&failure.sut, 0, 0);
+    let run =
+        Case::from_run(String::new(), Expectation::default(), scenario, (*seed, faults), recorded);
+
+    // A case that was shrunk before has the better ones.
+    let source = failure.source_case.as_ref();
+    case.full_run = source.and_then(|source| source.full_run.clone()).or(Some(run.scenario));
+    case.origin_copy = source.and_then(|source| source.origin_copy.clone());
+
+    // The case must remain small enough to be read back, even with a copy of its origin.
+    if case.to_toml().len() > MAX_SCENARIO_BYTES / 10 * 9 {
+        case.full_run = None;
+    }
+    case
 }
 
 /// Returns `scenario` without the system's own options that a seed has drawn at their defaults.
@@ -521,12 +549,12 @@ fn verified_case(
     if let squall_trace::Verdict::Fail(found) = &report.verdict
         && let Some(first) = found.iter().find(|found| found.signature == failure.signature)
     {
-        case.title = case::title(&first.message);
+        case.title = Case::title_from(&first.message);
         case.scenario.description.clone_from(&case.title);
     }
 
     let record = record::of_run(&run, &report);
-    Ok((case, run, record))
+    Ok((with_guards(case, failure), run, record))
 }
 
 fn write(path: &Path, case: &Case, ranges: &[String]) -> Result<String, CommandError> {
@@ -547,18 +575,17 @@ fn write(path: &Path, case: &Case, ranges: &[String]) -> Result<String, CommandE
 
 /// Saves a case for each failure with a different signature that was found while shrinking.
 ///
-/// The cases are written to the same directory as `sibling`. The original run, `source`, is never
-/// overwritten.
+/// The cases are written to `directory`. The original run, `source`, is never overwritten.
 fn save_other_failures(
     failure: &FailingRun,
     shrunk: &ShrinkResult,
-    sibling: &Path,
+    directory: &Path,
     source: &Path,
 ) -> Result<Vec<(Signature, PathBuf)>, CommandError> {
     let mut written = Vec::new();
     for (signature, candidate) in &shrunk.other_failures {
         let name = format::slugify(signature);
-        let to = sibling.with_file_name(format!("other-{name}.case.toml"));
+        let to = directory.join(format!("other-{name}.case.toml"));
         if destination::is_same_file(&to, source) {
             continue;
         }
@@ -632,6 +659,9 @@ pub(crate) fn render_text(result: &ShrinkOutput, color: bool) -> String {
     if let Some(rate) = &result.case.failure_rate {
         text.push_str(&format!("{}  also fails with {rate}\n", label("seeds")));
     }
+    if let Some(warning) = &result.warning {
+        text.push_str(&(format::wrap_lines(&format!("{}  {warning}", label("warning"))) + "\n"));
+    }
     if let Some(restriction) = result.shrunk.restriction {
         text.push_str(&format!("{}  {}\n", label("note"), format::wrap_after_label(restriction)));
     }
@@ -656,7 +686,7 @@ pub(crate) fn render_text(result: &ShrinkOutput, color: bool) -> String {
         text.push_str(&format!("{}  {program} shrink {quoted} {flags}\n", label("continue")));
     }
     text.push_str(&format!("{}  {program} inspect {quoted} --why\n", label("inspect")));
-    text.push_str(&format!("{}  {program} corpus add {quoted}\n", label("keep")));
+    text.push_str(&format!("{}  {program} corpus add {quoted} --expect pass\n", label("keep")));
     text.push_str(&format!("{}  {program} replay {quoted}\n", label("reproduce")));
     text
 }
@@ -724,7 +754,7 @@ pub(crate) fn to_record(result: &ShrinkOutput) -> RunRecord {
         "after": size(&result.shrunk.size[1]),
         "minimal": result.shrunk.is_minimal,
         "ranges": result.shrunk.timing_notes,
-        "failure_rate": rate.map(|rate| json!({ "failed": rate.failed, "seeds": rate.seeds })),
+        "failure_rate": rate.map(|rate| json!({ "of": rate.guard().name(), "failed": rate.failed, "seeds": rate.seeds })),
         "runs": result.shrunk.runs,
         "simulated_events": result.shrunk.events,
         "wall_ms": u64::try_from(result.wall.as_millis()).unwrap_or(u64::MAX),
@@ -743,15 +773,6 @@ pub(crate) fn to_record(result: &ShrinkOutput) -> RunRecord {
 #[cfg(test)]
 mod tests {
     use super::*;
-
-    #[test]
-    fn event_count_may_have_a_suffix() {
-        assert_eq!(parse_event_count("8M"), Ok(DEFAULT_MAX_EVENTS));
-        assert_eq!(parse_event_count("5k"), Ok(5_000));
-        for text in ["", "M", "20m", "1.5M", "-1", "99999999999999999M"] {
-            assert!(parse_event_count(text).is_err_and(|error| error.contains("500k")), "{text}");
-        }
-    }
 
     #[test]
     fn continued_search_doubles_each_limit_that_is_set() {

@@ -277,6 +277,15 @@ pub(crate) fn parse_case(
     let contract = sut.contract(&case.scenario);
     case.scenario.add_declared_options(&contract.settings, contract.storage_methods);
 
+    // The guards run on the same system, so they need what it checks in any scenario.
+    let server = context.systems.server(&case.scenario, context.color)?;
+    for guard in case.full_run.iter().chain(&case.origin_copy) {
+        sut.validate(guard)?;
+        if let Some(server) = &server {
+            server.check_scenario(guard).map_err(CommandError::bad_input)?;
+        }
+    }
+
     let is_check = |name: &&String| squall_simulator::all_checks().any(|(check, _)| check == *name);
     if let Some(name) = case.required_checks.iter().find(|name| !is_check(name)) {
         let program = invocation::command_name();

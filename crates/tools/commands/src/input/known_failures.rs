@@ -4,7 +4,7 @@ use std::path::Path;
 
 use squall::internal::lookup;
 use squall::internal::planned_run::PlannedRun;
-use squall_scenario::{Case, KnownFailure, Scenario};
+use squall_scenario::{Case, KnownFailure};
 
 use crate::context::Context;
 use crate::input::{find, signatures};
@@ -41,7 +41,7 @@ impl KnownFailureArgs {
         Ok(entries)
     }
 
-    /// Reads a case, and returns it with a run that has the [other bugs](add_other_bugs) of the list.
+    /// Reads a case, and returns it with a run that has the other bugs of the list.
     pub(crate) fn load_case(
         &self,
         path: &Path,
@@ -49,19 +49,7 @@ impl KnownFailureArgs {
     ) -> Result<(Case, PlannedRun), CommandError> {
         let entries = self.read(context)?;
         let (case, mut run) = find::load_case(path, context)?;
-        add_other_bugs(&mut run.plan.scenario, entries);
+        run.plan.scenario.add_other_bugs(entries);
         Ok((case, run))
     }
-}
-
-/// Adds known failures to a scenario or case. Leaves out the entries that could be about its own bug,
-/// because its `expect` table says whether that may occur.
-pub(crate) fn add_other_bugs(scenario: &mut Scenario, mut entries: Vec<KnownFailure>) {
-    for bug in &scenario.expect.signatures {
-        entries.retain(|entry| {
-            let mut patterns = entry.signatures.iter();
-            !patterns.any(|pattern| pattern.same_failure().covers(bug) || bug.covers(pattern))
-        });
-    }
-    scenario.add_known_failures(entries);
 }

@@ -68,8 +68,8 @@ impl RecordedRun {
         let expect = Expectation::failure(first.signature.clone());
 
         let plan = &self.run.plan;
-        let title = case::title(&first.message);
-        let recorded = case::recording(&self.run.sut, self.hash, self.footer.events);
+        let title = Case::title_from(&first.message);
+        let recorded = recording::case_recording(&self.run.sut, self.hash, self.footer.events);
         let mut case =
             Case::from_run(title, expect, &plan.scenario, (plan.seed, &plan.faults), recorded);
         case.origin = Some(case::origin(&self.run));

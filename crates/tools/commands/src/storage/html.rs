@@ -16,18 +16,19 @@ use crate::storage::{destination, saved_runs};
 
 pub(crate) use squall::internal::recording::REPORT_FILE as PAGE;
 
-/// Writes an HTML report next to a case, such as `shrunk.html` for `shrunk.case.toml`, and returns
-/// its path.
+/// Writes the HTML report of a case to `directory`, such as `shrunk.html` for `shrunk.case.toml`,
+/// and returns its path.
 ///
 /// Returns `None` if the report would overwrite `source`, the run that the case was made from. If
 /// an error occurs, prints a warning and returns `None`.
 pub(crate) fn save_for_case(
     path: &Path,
     text: &str,
+    directory: &Path,
     source: &Path,
     context: &Context,
 ) -> Option<PathBuf> {
-    let file = page_of_case(path);
+    let file = directory.join(page_of_case(path).file_name()?);
     if destination::is_same_file(&file, source) {
         return None;
     }

@@ -120,7 +120,7 @@ pub fn local_scenario_files() -> Vec<PathBuf> {
 }
 
 /// Lists the scenario files in a directory, sorted by name.
-fn scenario_files_in(directory: &Path) -> Vec<PathBuf> {
+pub(crate) fn scenario_files_in(directory: &Path) -> Vec<PathBuf> {
     let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
     let mut files: Vec<PathBuf> = entries
         .map(|entry| entry.path())

@@ -6,7 +6,7 @@ use std::io::{self, Write};
 
 use squall_report::why::{ExplainTarget, Explanation, explain_failure};
 use squall_report::{ReportInput, SuggestedCommands};
-use squall_scenario::Plan;
+use squall_scenario::{CaseRecording, Plan};
 use squall_simulator::Provisional;
 use squall_system::diagnostics::{LogFilter, LogRecord};
 use squall_trace::{BuildInfo, Event, LoadedTrace, TraceFooter, TraceHeader, TraceWriter, Verdict};
@@ -45,6 +45,18 @@ pub fn build_info(sut: &Sut) -> BuildInfo {
         target: env!("SQUALL_TARGET").to_owned(),
         rustc: env!("SQUALL_RUSTC").to_owned(),
         lock: env!("SQUALL_LOCK").to_owned(),
+    }
+}
+
+/// Returns the provenance to store in a case file: the Squall and system versions, and the run's
+/// trace hash and event count.
+pub fn case_recording(sut: &Sut, hash: u64, events: u64) -> CaseRecording {
+    let build = build_info(sut);
+    CaseRecording {
+        squall: build.squall,
+        system: format!("{} {}", build.system, build.system_version),
+        hash: squall_trace::format_hash(hash),
+        events,
     }
 }
 

@@ -1,46 +1,26 @@
 //! Verification of a case, which `corpus`, `replay` and the test harness share.
 //!
-//! Any change to a system can change the schedule of a run, so a case's saved seed may pass although
-//! its bug is still there. Verification therefore has up to three steps:
+//! The saved seed runs first. If it doesn't have the case's bug, other seeds of the case's
+//! [guard](super::guard) run, until the bug would have caused five failures at its measured rate. If
+//! they can't get there, the remaining guards run too.
 //!
-//! 1. The saved seed runs.
-//! 2. If it doesn't have the case's bug, other seeds run. The failure rate that was
-//!    measured while the bug was present determines how many.
-//! 3. If no seed of a regression test has run as recorded, a few seeds of its origin run
-//!    instead.
+//! No number of seeds shows that a bug is gone. A pass therefore says how many failures the bug would
+//! have caused, and the case is untested if that is less than one.
 //!
 //! A young system has several bugs at once, so any of these runs may fail in a different way. That
 //! fails the case too, but the result first says what became of the case's own bug.
-//!
-//! None of this shows that a bug is fixed, because a shrunk case's fault may now strike something
-//! else. That takes a sweep of the origin.
 
 use std::collections::BTreeSet;
 
-use squall_scenario::{Case, CaseOrigin, Expectation, FailureRate, Requirement, Scenario};
-use squall_simulator::{RunReport, shrink};
+use squall_scenario::{Case, CaseOrigin, FailureRate, GuardKind, Requirement};
+use squall_simulator::RunReport;
 use squall_trace::text::{format_overrides, shell_quote};
 use squall_trace::{
-    CheckId, Exemption, InconclusiveCause, Question, Status, Tally, TestVerdict, Verdict, Violation,
+    Exemption, InconclusiveCause, Question, Status, Tally, TestVerdict, Verdict, Violation,
 };
 
-use crate::internal::lookup::ScenarioFile;
+use crate::internal::guard::{self, Budget, EXPECTED_FAILURES, Guard, LoadOrigin, has_bug};
 use crate::internal::planned_run::PlannedRun;
-
-/// The number of other seeds that should fail if the bug is as likely as it was.
-const EXPECTED_FAILURES: u64 = 5;
-
-/// The most seeds in a [`sample`] of a case.
-const MAX_SAMPLE_SEEDS: u64 = 100;
-
-/// The number of events after which a [`sample`] of long runs ends early.
-const MAX_SAMPLE_EVENTS: u64 = 500_000;
-
-/// The most seeds in a [`sample`] of a case's origin.
-const ORIGIN_SEEDS: u64 = 20;
-
-/// The scenario that stands in for an origin that can't be found.
-const DEFAULT_ORIGIN: &str = "swarm";
 
 /// The result of verifying a case.
 pub struct CaseResult {
@@ -50,25 +30,37 @@ pub struct CaseResult {
     pub report: RunReport,
     /// The run of another seed that has failed.
     pub failed: Option<FailedSeed>,
-    /// The scenario to sweep, with all its overrides, if no seed of the case has failed.
+    /// The scenario to sweep, with all its overrides, if no seed has failed.
     pub origin: Option<CaseOrigin>,
     /// A sentence that says whether the case's bug remains, if a different failure fails the case.
     pub answer: Option<String>,
-    /// Sentences that say which other seeds have run, and why.
+    /// Whether the seeds were too few to expect the bug in even one of them.
+    pub has_too_few_seeds: bool,
+    /// Sentences that say which other seeds have run, and what they show.
     pub notes: Vec<String>,
 }
 
-/// A failed run of a case or of its origin.
+/// A failed run of one of a case's guards.
 pub struct FailedSeed {
     pub run: PlannedRun,
     pub report: RunReport,
+    pub guard: GuardKind,
+    /// The name of the scenario, if that was not read from the case.
+    pub scenario: Option<String>,
 }
 
 impl CaseResult {
     /// Creates a result from the saved seed alone.
     pub fn new(case: &Case, report: RunReport) -> Self {
-        let tally = tally(case, &report);
-        CaseResult { tally, report, failed: None, origin: None, answer: None, notes: Vec::new() }
+        CaseResult {
+            tally: tally(case, &report),
+            report,
+            failed: None,
+            origin: None,
+            answer: None,
+            has_too_few_seeds: false,
+            notes: Vec::new(),
+        }
     }
 
     /// Returns `Pass` if the verdict is the one that the case declares, even if that is a failure.
@@ -81,10 +73,10 @@ impl CaseResult {
         self.failed.as_ref().map_or(&self.report, |failed| &failed.report)
     }
 
-    /// Returns the seed to which a known bug has moved, if it has.
+    /// Returns the seed of the case to which a known bug has moved, if it has.
     pub fn moved_seed(&self) -> Option<u64> {
-        let failed = self.failed.as_ref().filter(|_| self.verdict() == TestVerdict::Pass)?;
-        Some(failed.run.plan.seed)
+        let failed = self.failed.as_ref().filter(|failed| failed.guard == GuardKind::Case)?;
+        (self.verdict() == TestVerdict::Pass).then_some(failed.run.plan.seed)
     }
 
     /// Returns further lines of output about the other seeds, or an empty string.
@@ -92,17 +84,16 @@ impl CaseResult {
         self.notes.iter().map(|note| format!("\n          {note}")).collect()
     }
 
-    /// Completes the result of the `saved` seed with as many other seeds as `case` needs. `load`
-    /// reads the scenario of an origin.
+    /// Completes the result of the `saved` seed with as many other seeds as `case` needs.
     pub fn verify(
         mut self,
         case: &Case,
         saved: &PlannedRun,
-        load: &dyn Fn(&CaseOrigin) -> Result<Scenario, String>,
+        budget: Budget,
+        load: LoadOrigin,
     ) -> Self {
         // The saved seed settles the matter if it has the expected bug.
         let expect = &case.scenario.expect;
-        let must_pass = !expect.must_fail;
         let has_saved_failed = self.report.verdict.has_new_violation();
         if expect.must_fail && has_bug(case, &self.report) {
             if self.tally.not_reproduced > 0 {
@@ -115,56 +106,80 @@ impl CaseResult {
             return self;
         }
 
-        // Other seeds also add nothing if a fixed bug is back, if the run is nondeterministic, or
-        // if the case names no bug.
+        // Other seeds also add nothing if a fixed bug is back, or if the run is nondeterministic. A
+        // case that names no bug only needs its origin, and only if its own run has deviated.
         let is_open = match self.verdict() {
-            TestVerdict::Pass | TestVerdict::Untested => must_pass,
+            TestVerdict::Pass | TestVerdict::Untested => !expect.must_fail,
             TestVerdict::Fail => !is_regression(case, &self.report),
             verdict => matches!(verdict, TestVerdict::NoRepro | TestVerdict::Inconclusive),
         };
-        let is_handwritten = case.origin.is_none() && expect.signatures.is_empty();
-        if !is_open || is_handwritten {
+        let deviation = deviation(case, GuardKind::Case, saved, &self.report);
+        let needs_others =
+            !expect.signatures.is_empty() || case.origin.is_some() && deviation.is_some();
+        if !is_open || !needs_others {
             return self;
         }
 
-        // Look for the bug with other seeds. A regression test without a rate may be a long run
-        // that only one seed ever failed, so it needs others only if that seed has deviated.
-        let deviation = deviation(case, &self.report);
-        let seeds = match case.failure_rate {
-            Some(FailureRate { failed, seeds, .. }) => {
-                EXPECTED_FAILURES.saturating_mul(seeds).div_ceil(failed.max(1))
-            }
-            None if !must_pass => MAX_SAMPLE_SEEDS,
-            None if deviation.is_some() => EXPECTED_FAILURES,
-            None => return self.note_known_failures(),
-        };
-        let others = OtherSeeds::run(case, saved, seeds);
-        if let Some(found) = others.with_bug {
-            return self.report_moved_bug(case, saved, found, others.different);
+        let mut search = Search::new(case, saved, budget);
+        search.run(load, deviation.is_none());
+        if let Some(found) = search.with_bug {
+            return self.report_moved_bug(case, saved, found, search.different);
         }
 
-        // No seed has the bug. Only the passes count toward a fix, because a different failure may
-        // have come before the bug, or may be another symptom of it.
-        let passed = u64::from(deviation.is_none()) + others.passed;
-        if has_saved_failed || others.different.is_some() {
-            self.failed = others.different.filter(|_| !has_saved_failed);
-
-            // The seeds that end early may be exactly those with the bug, as when it follows from the
-            // other failure. The remaining seeds then pass whether it is fixed or not.
+        // No seed has the bug. But the seeds that a different failure ends early may be exactly those
+        // with the bug, as when it follows from that failure. The rest then pass in any case.
+        if has_saved_failed || search.different.is_some() {
             let has_saved_ended_early = has_saved_failed && !self.report.has_reached_end;
-            let answer = if has_saved_ended_early || others.has_one_ended_early {
+            let answer = if has_saved_ended_early || search.has_ended_early || search.passed == 0 {
                 "this bug did not occur, but a different failure may hide it".to_owned()
-            } else if others.passed == 0 {
-                "this bug did not occur, but no other seed has passed, so it may be hidden"
-                    .to_owned()
             } else {
-                format!("this bug no longer occurs in {}", count_seeds(passed))
+                search.describe()
             };
+            self.failed = search.different.filter(|_| !has_saved_failed);
             return self.fail_differently(saved, answer);
         }
 
-        self.conclude_without_failure(case, saved, others.passed, load);
+        self.conclude_without_failure(search, deviation);
         self.note_known_failures()
+    }
+
+    /// Decides on a case in which no seed has failed. `deviation` is that of the saved seed.
+    fn conclude_without_failure(&mut self, mut search: Search, deviation: Option<String>) {
+        // Other seeds can stand in for one whose fault has missed, but not for one that has run into
+        // a limit, for example.
+        if let Verdict::Inconclusive(reason) = &self.report.verdict
+            && reason.cause != InconclusiveCause::MissedStep
+        {
+            self.notes
+                .push(format!("no seed has this bug, but the saved one is inconclusive: {reason}"));
+            return;
+        }
+
+        let Search { case, saved, passed, .. } = search;
+        let must_fail = case.scenario.expect.must_fail;
+        self.tally = Tally { runs: 1, tolerated: self.tally.tolerated, ..Tally::default() };
+        self.origin = Some(guard::find_origin(case, saved).unwrap_or_else(|default| default));
+        self.notes.append(&mut search.notes);
+
+        // Without a seed that has run as recorded, there is no evidence at all. The saved seed alone
+        // is enough only for a regression test without a guard.
+        if passed == 0 && (deviation.is_some() || must_fail || case.has_guard()) {
+            self.tally.inconclusive = 1;
+            self.notes.push(match deviation {
+                Some(deviation) => {
+                    format!(
+                        "this case no longer fails, but no seed runs it as recorded: {deviation}"
+                    )
+                }
+                None => "the saved seed passes, but no other runs as recorded".to_owned(),
+            });
+            return;
+        }
+
+        self.has_too_few_seeds = case.has_guard() && search.expected_tenths() < Some(10);
+        self.tally.unmet = u64::from(self.has_too_few_seeds);
+        self.tally.not_reproduced = u64::from(must_fail && !self.has_too_few_seeds);
+        self.notes.push(search.describe());
     }
 
     /// Names the known failures of the saved seed, because they may be other symptoms of the bug.
@@ -182,59 +197,6 @@ impl CaseResult {
         self
     }
 
-    /// Decides on a case in which no seed has failed, which only means something if they have run as
-    /// recorded. `other_passes` counts the seeds that have, besides the saved one.
-    fn conclude_without_failure(
-        &mut self,
-        case: &Case,
-        saved: &PlannedRun,
-        other_passes: u64,
-        load: &dyn Fn(&CaseOrigin) -> Result<Scenario, String>,
-    ) {
-        // Other seeds can stand in for one whose fault has missed, but not for one that has run into
-        // a limit, for example.
-        if let Verdict::Inconclusive(reason) = &self.report.verdict
-            && reason.cause != InconclusiveCause::MissedStep
-        {
-            self.notes
-                .push(format!("no seed has this bug, but the saved one is inconclusive: {reason}"));
-            return;
-        }
-
-        let must_pass = !case.scenario.expect.must_fail;
-        let deviation = deviation(case, &self.report);
-        let passed = u64::from(deviation.is_none()) + other_passes;
-        let origin = self.find_origin(case, saved);
-
-        // From here on, only the seeds that have run as recorded count. Without any, the case is
-        // inconclusive.
-        self.tally = Tally { runs: passed, tolerated: self.tally.tolerated, ..Tally::default() };
-        if let (0, Some(deviation)) = (passed, deviation) {
-            self.tally.inconclusive = 1;
-            self.notes.push(format!(
-                "this case no longer fails, but no seed runs it as recorded: {deviation}"
-            ));
-            if must_pass {
-                match load(&origin) {
-                    Ok(scenario) => self.run_origin(case, saved, &origin, &scenario),
-                    Err(_) if !ScenarioFile::is_valid(&origin.scenario) => {
-                        let name = &origin.scenario;
-                        self.notes.push(format!("cannot run its origin: `{name}` is invalid"));
-                    }
-                    Err(error) => self.notes.push(format!("cannot run its origin: {error}")),
-                }
-            }
-        } else if other_passes == 0 && !must_pass {
-            self.tally.inconclusive = 1;
-            self.notes.push("the saved seed passes, but no other runs as recorded".to_owned());
-        } else {
-            self.tally.not_reproduced = u64::from(!must_pass);
-            self.notes.push(format!("this bug no longer occurs in {}", count_seeds(passed)));
-        }
-
-        self.origin = Some(origin);
-    }
-
     /// Completes the result of a case whose bug was `found` with another seed than the saved one.
     /// `different` is an earlier seed with a different failure.
     fn report_moved_bug(
@@ -244,8 +206,7 @@ impl CaseResult {
         found: FailedSeed,
         different: Option<FailedSeed>,
     ) -> Self {
-        let seed = found.run.plan.seed;
-        let answer = format!("this bug still occurs with seed {seed}");
+        let answer = format!("this bug still occurs with {}", found.name());
 
         // The bug is still there, but that doesn't account for the saved seed's failure.
         if case.scenario.expect.must_fail && self.report.verdict.has_new_violation() {
@@ -270,77 +231,20 @@ impl CaseResult {
     /// or else in the saved one. The `answer` says what became of the case's own bug.
     fn fail_differently(mut self, saved: &PlannedRun, answer: String) -> Self {
         let (seed, report) = match &self.failed {
-            Some(failed) => (failed.run.plan.seed, &failed.report),
-            None => (saved.plan.seed, &self.report),
+            Some(failed) => (failed.name(), &failed.report),
+            None => (format!("seed {}", saved.plan.seed), &self.report),
         };
         let labels: BTreeSet<String> =
             report.verdict.new_violations().map(Violation::label).collect();
         let labels = Vec::from_iter(labels).join(", ");
 
-        self.notes.push(format!("seed {seed} has a different failure: {labels}"));
+        self.notes.push(format!("{seed} has a different failure: {labels}"));
         self.answer = Some(answer);
         self.tally.failed = 1;
         self
     }
 
-    /// Runs a few seeds of `scenario`, the origin of a regression test, in place of the test.
-    fn run_origin(
-        &mut self,
-        case: &Case,
-        saved: &PlannedRun,
-        origin: &CaseOrigin,
-        scenario: &Scenario,
-    ) {
-        let ran = format!("ran `{}` instead", origin.scenario);
-
-        // The origin may still expect the failure that the test guards against.
-        let scenario = &Scenario { expect: Expectation::default(), ..scenario.clone() };
-
-        let mut passed = 0;
-        for (run, report) in sample(saved, scenario, &origin.overrides, ORIGIN_SEEDS) {
-            if report.verdict.has_new_violation() {
-                let failed = FailedSeed { run, report };
-                self.notes.push(format!("{ran}: {}", failed.describe()));
-                self.tally.failed = 1;
-                self.failed = Some(failed);
-                return;
-            }
-            let is_conclusive = !matches!(report.verdict, Verdict::Inconclusive(_))
-                && obstructing_known_failure(&case.scenario.expect, &report).is_none();
-            passed += u64::from(is_conclusive);
-        }
-
-        self.notes.push(format!("{ran}: {} passed", count_seeds(passed)));
-        self.tally.runs = passed;
-        self.tally.inconclusive = u64::from(passed == 0);
-    }
-
-    /// Returns the origin of a case, with overrides for the case's theme, injected bug and system.
-    fn find_origin(&mut self, case: &Case, saved: &PlannedRun) -> CaseOrigin {
-        let Scenario { name, theme, injected_bug, sut, .. } = &case.scenario;
-        let mut origin = case.origin.clone().unwrap_or_else(|| CaseOrigin::new(name, &[]));
-
-        // A server's basic test has no file, and is named after its theme.
-        let is_basic_test = theme.as_ref() == Some(&origin.scenario)
-            && sut.as_ref().is_some_and(|sut| sut.starts_with("server:"));
-        if ScenarioFile::find(&origin.scenario).is_ok() {
-            origin.overrides.extend(theme.clone().map(|theme| ("theme".to_owned(), theme)));
-        } else if !is_basic_test {
-            let missing = std::mem::replace(&mut origin.scenario, DEFAULT_ORIGIN.to_owned());
-            self.notes.push(format!(
-                "cannot find its origin `{missing}`, so `{DEFAULT_ORIGIN}` stands in for it (a case \
-                 can name the file in `origin.scenario`)"
-            ));
-        }
-
-        origin.overrides.extend(CaseOrigin::new(name, &saved.overrides).overrides);
-        origin.overrides.extend(injected_bug.clone().map(|bug| ("inject-bug".to_owned(), bug)));
-        let sut = sut.as_deref().unwrap_or(saved.sut.name());
-        origin.overrides.push(("sut".to_owned(), sut.to_owned()));
-        origin
-    }
-
-    /// Returns the command that sweeps the case's origin, if no seed of the case has failed.
+    /// Returns the command that sweeps the case's origin, if no seed has failed.
     pub fn sweep_command(&self, program: &str) -> Option<String> {
         let CaseOrigin { scenario, overrides } = self.origin.as_ref()?;
         let is_server =
@@ -356,58 +260,193 @@ impl CaseResult {
     }
 }
 
-/// The results of the seeds that follow a case's saved one.
-#[derive(Default)]
-struct OtherSeeds {
+/// A search for a case's bug among the seeds of its guards.
+struct Search<'a> {
+    case: &'a Case,
+    saved: &'a PlannedRun,
+    budget: Budget,
+    /// The cost of the seeds so far, in events.
+    spent: u64,
     /// The number of seeds that have passed and run as recorded.
     passed: u64,
+    /// The part of `passed` that comes from the guard with the measured rate.
+    measured_passes: u64,
+    /// A phrase for the passes of each guard, such as "12 seeds of the full run".
+    phrases: Vec<String>,
     /// A seed with the case's bug, and if possible without any other.
     with_bug: Option<FailedSeed>,
     /// The first seed that has only a different failure.
     different: Option<FailedSeed>,
     /// Whether a different failure has ended a seed before its last check.
-    has_one_ended_early: bool,
+    has_ended_early: bool,
+    notes: Vec<String>,
 }
 
-impl OtherSeeds {
-    /// Runs up to `seeds` seeds of `case`, until one has its bug.
-    fn run(case: &Case, saved: &PlannedRun, seeds: u64) -> Self {
-        let mut others = OtherSeeds::default();
-        for (run, report) in sample(saved, &patient_scenario(case), &saved.overrides, seeds) {
-            let is_new = report.verdict.has_new_violation();
-            let has_bug = has_bug(case, &report);
-            if is_regression(case, &report) || has_bug && !is_new {
-                others.with_bug = Some(FailedSeed { run, report });
-                break;
-            } else if has_bug {
-                others.with_bug.get_or_insert(FailedSeed { run, report });
-            } else if is_new {
-                others.has_one_ended_early |= !report.has_reached_end;
-                others.different.get_or_insert(FailedSeed { run, report });
-            } else if deviation(case, &report).is_none() {
-                others.passed += 1;
+impl<'a> Search<'a> {
+    fn new(case: &'a Case, saved: &'a PlannedRun, budget: Budget) -> Self {
+        Search {
+            case,
+            saved,
+            budget,
+            spent: 0,
+            passed: 0,
+            measured_passes: 0,
+            phrases: Vec::new(),
+            with_bug: None,
+            different: None,
+            has_ended_early: false,
+            notes: Vec::new(),
+        }
+    }
+
+    /// Runs the guard with the measured rate, and then the others unless that was enough.
+    fn run(&mut self, load: LoadOrigin, does_saved_seed_count: bool) {
+        let rate = self.case.failure_rate.as_ref().filter(|rate| rate.failed > 0);
+        let measured = rate.map(FailureRate::guard);
+
+        if let Some(rate) = rate
+            && let Some(guard) = self.guard(rate.guard(), load, false)
+        {
+            let wanted = EXPECTED_FAILURES.saturating_mul(rate.seeds).div_ceil(rate.failed);
+            self.measured_passes = self.run_guard(&guard, wanted, self.budget.events);
+
+            // A rate that rests on a few failures may be far too high, but a server has to live with it.
+            let is_reliable = rate.failed >= EXPECTED_FAILURES || self.budget.is_server;
+            if is_reliable && self.measured_passes == wanted {
+                return;
             }
         }
-        others
+
+        // Nothing says how many seeds the other guards need, so each gets a share of the budget. The
+        // origin gets most, because only it is known to have found the bug with a fresh seed.
+        for kind in GuardKind::ALL.into_iter().filter(|kind| Some(*kind) != measured) {
+            if self.with_bug.is_some() || self.spent >= self.budget.events && self.passed > 0 {
+                return;
+            }
+            let has_evidence = does_saved_seed_count || self.passed > 0 || self.different.is_some();
+            let is_last_resort = !has_evidence && !self.case.scenario.expect.must_fail;
+            if let Some(guard) = self.guard(kind, load, is_last_resort) {
+                let (wanted, share) = match kind {
+                    GuardKind::Origin => (u64::MAX, 2),
+                    GuardKind::Case | GuardKind::FullRun => (100, 16),
+                };
+                self.run_guard(&guard, wanted, self.budget.events.div_ceil(share));
+            }
+        }
+    }
+
+    /// Returns the guard of this `kind`, if there is one. As a last resort, the default scenario stands
+    /// in for the origin of a regression test that can't be found.
+    fn guard(&mut self, kind: GuardKind, load: LoadOrigin, is_last_resort: bool) -> Option<Guard> {
+        let stored = Guard::stored(kind, self.case);
+        if stored.is_some() || kind != GuardKind::Origin {
+            return stored;
+        }
+
+        let origin = match guard::find_origin(self.case, self.saved) {
+            Ok(origin) => origin,
+            Err(default) => {
+                let name = self.case.origin.as_ref().map(|origin| &origin.scenario);
+                self.notes.push(format!(
+                    "cannot find its origin `{}` (a case can name the file in `origin.scenario`)",
+                    name.unwrap_or(&self.case.scenario.name)
+                ));
+                is_last_resort.then_some(default)?
+            }
+        };
+        let loaded = Guard::load(origin, self.case, load);
+        loaded.map_err(|error| self.notes.push(format!("cannot run its origin: {error}"))).ok()
+    }
+
+    /// Runs seeds of `guard` until one has the bug, `wanted` of them have passed, or they have cost
+    /// `max_events`. Returns the number that have passed and run as recorded.
+    fn run_guard(&mut self, guard: &Guard, wanted: u64, max_events: u64) -> u64 {
+        /// The most seeds to try for each one that is wanted, since some don't run as recorded.
+        const MAX_ATTEMPTS: u64 = 4;
+
+        let end = self.spent.saturating_add(max_events);
+        let name = guard.named.as_ref().map(|origin| &origin.scenario);
+        let mut passed = 0;
+        for nth in 1..=wanted.saturating_mul(MAX_ATTEMPTS) {
+            if passed == wanted || self.spent >= end {
+                break;
+            }
+            let (run, report) = guard.run(self.saved, nth);
+            self.spent += self.budget.cost(&report);
+
+            let is_new = report.verdict.has_new_violation();
+            let has_bug = has_bug(self.case, &report);
+            if !is_new && !has_bug {
+                passed += u64::from(deviation(self.case, guard.kind, &run, &report).is_none());
+                continue;
+            }
+
+            let failed = FailedSeed { run, report, guard: guard.kind, scenario: name.cloned() };
+            if is_regression(self.case, &failed.report) || !is_new {
+                self.with_bug = Some(failed);
+                break;
+            } else if has_bug {
+                self.with_bug.get_or_insert(failed);
+            } else {
+                self.has_ended_early |= !failed.report.has_reached_end;
+                self.different.get_or_insert(failed);
+            }
+        }
+
+        if passed > 0 {
+            let seeds = if passed == 1 { "seed" } else { "seeds" };
+            self.phrases.push(format!("{passed} other {seeds}{}", of_guard(guard.kind, name)));
+        }
+        self.passed += passed;
+        passed
+    }
+
+    /// Returns the number of failures that the bug would have caused in the seeds that have passed, in
+    /// tenths. Returns `None` if the bug's rate is unknown.
+    fn expected_tenths(&self) -> Option<u128> {
+        let rate = self.case.failure_rate.as_ref().filter(|rate| rate.failed > 0)?;
+        let tenths = 10 * u128::from(self.measured_passes) * u128::from(rate.failed);
+        Some(tenths / u128::from(rate.seeds))
+    }
+
+    /// Says which seeds have passed, and what that is worth.
+    fn describe(&self) -> String {
+        let seeds = match &self.phrases[..] {
+            [] => "the saved seed".to_owned(),
+            phrases => phrases.join(" and "),
+        };
+        let worth = match self.expected_tenths() {
+            Some(tenths) => {
+                format!("it would have caused {}.{} failures", tenths / 10, tenths % 10)
+            }
+            None => "it isn't known to fail any of them".to_owned(),
+        };
+        match self.case.scenario.expect.signatures.is_empty() {
+            true => format!("the saved seed doesn't run as recorded, but {seeds} passed"),
+            false => format!("this bug did not occur in {seeds}; {worth}"),
+        }
     }
 }
 
 impl FailedSeed {
+    /// Returns the seed and its guard, as in "seed 7 of the full run".
+    fn name(&self) -> String {
+        format!("seed {}{}", self.run.plan.seed, of_guard(self.guard, self.scenario.as_ref()))
+    }
+
     fn describe(&self) -> String {
         let signature = self.report.verdict.signature().expect("the seed has failed");
-        format!("seed {} fails with {signature}", self.run.plan.seed)
+        format!("{} fails with {signature}", self.name())
     }
 }
 
-fn count_seeds(count: u64) -> String {
-    if count == 1 { "1 seed".to_owned() } else { format!("{count} seeds") }
-}
-
-/// Returns `true` if a run has a failure that `case` expects, or had before its fix.
-pub fn has_bug(case: &Case, report: &RunReport) -> bool {
-    report.verdict.violations().iter().any(|found| {
-        found.status.known_as().is_none() && case.scenario.expect.is_about(&found.signature)
-    })
+/// Returns the words that follow "seed" to say which guard it belongs to, unless that is the case.
+fn of_guard(kind: GuardKind, scenario: Option<&String>) -> String {
+    match (kind, scenario) {
+        (GuardKind::Case, _) => String::new(),
+        (_, Some(name)) => format!(" of `{name}`"),
+        (_, None) => format!(" of {kind}"),
+    }
 }
 
 /// Returns `true` if a case that must pass has its old bug again. If it names none, any new failure
@@ -435,7 +474,7 @@ pub fn tally(case: &Case, report: &RunReport) -> Tally {
 
 /// Returns the coverage points and checks that the case requires but its run did not reach. The
 /// names are in the form that `squall explain` accepts.
-pub fn unreached_guards(case: &Case, report: &RunReport) -> Vec<String> {
+pub fn unreached_requirements(case: &Case, report: &RunReport) -> Vec<String> {
     let unmet = case.unmet_requirements(&report.evidence()).into_iter();
     let names = unmet.filter_map(|requirement| match requirement {
         Requirement::Coverage(point) => Some(format!("coverage/{}", point.name())),
@@ -445,24 +484,39 @@ pub fn unreached_guards(case: &Case, report: &RunReport) -> Vec<String> {
     names.collect()
 }
 
-/// Returns the reason why a run without the case's failure is no evidence of a fix, or `None` if it
-/// has run as recorded.
-fn deviation(case: &Case, report: &RunReport) -> Option<String> {
+/// Returns the reason why a run of a `guard` without the case's failure is no evidence of a fix, or
+/// `None` if it has run as recorded.
+fn deviation(
+    case: &Case,
+    guard: GuardKind,
+    run: &PlannedRun,
+    report: &RunReport,
+) -> Option<String> {
     if let Verdict::Inconclusive(reason) = &report.verdict {
         return Some(reason.to_string());
     }
 
-    if let Some(violation) = report.verdict.new_violations().next() {
-        return Some(format!("it fails with {}", violation.signature));
+    // Bugs are fixed one at a time, so a run with another, known bug usually counts. It doesn't if it
+    // ended before its last check. Nor does it if the known failure has the case's own signature,
+    // because that may be the same bug with misleading evidence.
+    for violation in report.verdict.violations() {
+        let Status::Known(name) = &violation.status else {
+            return Some(format!("it fails with {}", violation.signature));
+        };
+        if !report.has_reached_end || case.scenario.expect.is_about(&violation.signature) {
+            return Some(format!("the known failure `{name}` may hide the bug"));
+        }
     }
 
-    if let Some(name) = obstructing_known_failure(&case.scenario.expect, report) {
-        return Some(format!("the known failure `{name}` may hide the bug"));
+    // The remaining conditions are those of one particular plan, and an origin has many.
+    if guard == GuardKind::Origin {
+        return None;
     }
 
-    let rate = case.failure_rate.as_ref();
-    let has_lost_all_faults = !report.missed.is_empty() && effective_faults(case, report) == 0;
-    if has_lost_all_faults || rate.is_some_and(|rate| actions(case, report) < rate.actions) {
+    let rate = case.failure_rate.as_ref().filter(|rate| rate.guard() == guard);
+    let has_lost_all_faults =
+        !report.missed.is_empty() && guard::effective_faults(run, report) == 0;
+    if has_lost_all_faults || rate.is_some_and(|rate| guard::actions(run, report) < rate.actions) {
         return Some(match (report.missed.first(), report.missed_operations.first()) {
             (Some(fault), _) => fault.message(),
             (None, Some(operation)) => operation.message(),
@@ -470,7 +524,7 @@ fn deviation(case: &Case, report: &RunReport) -> Option<String> {
         });
     }
 
-    // A task may have failed because of the bug, so the failing runs don't justify that exemption.
+    // A task may have failed because of the bug, so the measured runs don't justify that exemption.
     for exemption in report.exemptions().into_keys() {
         let is_new = rate.is_some_and(|rate| !rate.exemptions.contains(&exemption));
         if is_new || exemption == Exemption::FailedTask {
@@ -478,127 +532,9 @@ fn deviation(case: &Case, report: &RunReport) -> Option<String> {
         }
     }
 
-    let unreached = unreached_guards(case, report);
-    (!unreached.is_empty()).then(|| format!("it doesn't reach {}", unreached.join(", ")))
-}
-
-/// Returns the name of a known failure that may have kept a run from showing the bug in `expect`.
-///
-/// Bugs are fixed one at a time, so a run with another, known bug usually counts toward a fix. It
-/// doesn't if it ended before its last check. Nor does it if the known failure has the case's own
-/// signature, because that may be the same bug with misleading evidence.
-fn obstructing_known_failure<'a>(expect: &Expectation, report: &'a RunReport) -> Option<&'a str> {
-    for violation in report.verdict.violations() {
-        if let Status::Known(name) = &violation.status
-            && (!report.has_reached_end || expect.is_about(&violation.signature))
-        {
-            return Some(name);
-        }
-    }
-    None
-}
-
-/// Returns the number of faults that have started, and are not known to have had no effect.
-fn effective_faults(case: &Case, report: &RunReport) -> u64 {
-    if !case.scenario.swarm.is_empty() {
-        return report.counters.faults;
-    }
-
-    let planned = squall_simulator::build_plan(&case.scenario, case.seed).faults.len();
-    let missed = report.missed.iter().filter(|fault| !fault.partial).count();
-    report.counters.faults.min(planned.saturating_sub(missed) as u64)
-}
-
-/// Returns the number of faults and scripted operations that have taken effect in a run of `case`.
-fn actions(case: &Case, report: &RunReport) -> u64 {
-    let operations =
-        case.scenario.workload.script.len().saturating_sub(report.missed_operations.len());
-    effective_faults(case, report) + operations as u64
-}
-
-/// Measures how many other seeds have the failure that `case` expects, or had before its fix.
-///
-/// `keep_going` lets the caller bound the cost. Before each other seed, it receives the total number of
-/// events that the earlier seeds have simulated. If it returns `false`, the measurement stops.
-///
-/// Returns `None` if no other seed was run, or if no seed has the failure, not even the `saved` one.
-pub fn measure(
-    case: &Case,
-    saved: &PlannedRun,
-    keep_going: &dyn Fn(u64) -> bool,
-) -> Option<FailureRate> {
-    /// More failures than this would hardly improve the estimate.
-    const ENOUGH_FAILURES: u64 = 10;
-
-    if case.scenario.expect.signatures.is_empty() {
-        return None;
-    }
-
-    let scenario = patient_scenario(case);
-    let mut runs = sample(saved, &scenario, &saved.overrides, MAX_SAMPLE_SEEDS);
-
-    // Run other seeds until the estimate is good enough, or a limit is reached.
-    let mut failures = Vec::new();
-    let mut rate = FailureRate::default();
-    let mut events = 0;
-    while rate.failed < ENOUGH_FAILURES
-        && keep_going(events)
-        && let Some((_, report)) = runs.next()
-    {
-        rate.seeds += 1;
-        events += report.events;
-        if has_bug(case, &report) {
-            rate.failed += 1;
-            failures.push(report);
-        }
-    }
-
-    if rate.seeds == 0 {
-        return None;
-    }
-
-    // Some exemptions apply to the final checks, which a run that stops at its violation skips.
-    let mut complete = saved.clone();
-    complete.plan.scenario.limits.stop_on_violation = false;
-    failures.extend(Some(complete.run_to_verdict()).filter(|report| has_bug(case, report)));
-
-    // Record the conditions of the failures, so that a later pass can be compared with them.
-    rate.actions = failures.iter().map(|report| actions(case, report)).min()?;
-    rate.exemptions = failures.iter().flat_map(|report| report.exemptions().into_keys()).collect();
-    Some(rate)
-}
-
-/// Returns the scenario for a case's other seeds, with which even a correct system may miss the short
-/// deadline of a shrunk stall.
-fn patient_scenario(case: &Case) -> Scenario {
-    let mut scenario = case.scenario.clone();
-    if case.scenario.expect.check() == Some(CheckId::Liveness) {
-        shrink::reset_short_deadline(&mut scenario);
-    }
-    scenario
-}
-
-/// Simulates `scenario` with up to `seeds` of the seeds that follow the `saved` one, within
-/// [`MAX_SAMPLE_SEEDS`] and [`MAX_SAMPLE_EVENTS`].
-fn sample(
-    saved: &PlannedRun,
-    scenario: &Scenario,
-    overrides: &[(String, String)],
-    seeds: u64,
-) -> impl Iterator<Item = (PlannedRun, RunReport)> {
-    let mut events = 0;
-    (1..=seeds.min(MAX_SAMPLE_SEEDS)).map_while(move |offset| {
-        if events >= MAX_SAMPLE_EVENTS {
-            return None;
-        }
-
-        let seed = saved.plan.seed.wrapping_add(offset);
-        let mut run = PlannedRun::new(&saved.sut, scenario, seed, overrides);
-        run.plan.scenario.add_known_failures(saved.plan.scenario.known_failures.clone());
-        let report = run.run_to_verdict();
-        events += report.events;
-        Some((run, report))
-    })
+    let unreached = unreached_requirements(case, report);
+    let has_missed = guard == GuardKind::Case && !unreached.is_empty();
+    has_missed.then(|| format!("it doesn't reach {}", unreached.join(", ")))
 }
 
 #[cfg(test)]
@@ -606,6 +542,10 @@ mod tests {
     use squall_trace::{AppliedExemption, Signature};
 
     use super::*;
+
+    fn verify(result: CaseResult, case: &Case, saved: &PlannedRun) -> CaseResult {
+        result.verify(case, saved, Budget::new(saved, Some(50_000)), &|_| Err(String::new()))
+    }
 
     #[test]
     fn bug_in_another_seed_does_not_exempt_a_new_failure_of_the_saved_one() {
@@ -622,7 +562,7 @@ mod tests {
         ] {
             let report = RunReport { verdict, ..saved.clone().run_to_verdict() };
             let result = CaseResult::new(&case, report);
-            assert_eq!(result.verify(&case, &saved, &|_| Err(String::new())).verdict(), expected);
+            assert_eq!(verify(result, &case, &saved).verdict(), expected);
         }
     }
 
@@ -642,7 +582,7 @@ mod tests {
             ..saved.clone().run_to_verdict()
         };
         let result = CaseResult::new(&case, report);
-        let result = result.verify(&case, &saved, &|_| Err(String::new()));
+        let result = verify(result, &case, &saved);
         assert_eq!(result.verdict(), TestVerdict::Inconclusive);
         assert!(result.notes.concat().contains("no other runs as recorded"), "{:?}", result.notes);
     }
@@ -652,8 +592,8 @@ mod tests {
         let text = "squall-case = '1.2'\ntitle = 'x'\nseed = 1\nlimits.duration = '100ms'\n\
             expect = { verdict = 'fail', signatures = ['sut/panic'] }";
         let case = squall_scenario::parse_case("x.case.toml", text, &[]).unwrap();
-        let mut report =
-            PlannedRun::new(&crate::demo::sut(), &case.scenario, 1, &[]).run_to_verdict();
+        let mut run = PlannedRun::new(&crate::demo::sut(), &case.scenario, 1, &[]);
+        let mut report = run.run_to_verdict();
 
         for (kind, has_reached_end, counts) in
             [("halt", true, true), ("halt", false, false), ("panic", true, false)]
@@ -662,7 +602,11 @@ mod tests {
             violation.status = Status::Known("other".to_owned());
             report.verdict = Verdict::Fail(vec![violation]);
             report.has_reached_end = has_reached_end;
-            assert_eq!(deviation(&case, &report).is_none(), counts, "{kind}, {has_reached_end}");
+            assert_eq!(
+                deviation(&case, GuardKind::Case, &run, &report).is_none(),
+                counts,
+                "{kind}, {has_reached_end}"
+            );
         }
     }
 
@@ -672,8 +616,8 @@ mod tests {
             cluster = { nodes = 1, clients = 1 }\nexpect = { verdict = 'fail', signatures = ['sut/*'] }\n\
             failure-rate = { failed = 1, seeds = 1, exemptions = ['slow-stop', 'failed-task'] }";
         let case = squall_scenario::parse_case("x.case.toml", text, &[]).unwrap();
-        let mut report =
-            PlannedRun::new(&crate::demo::sut(), &case.scenario, 1, &[]).run_to_verdict();
+        let mut run = PlannedRun::new(&crate::demo::sut(), &case.scenario, 1, &[]);
+        let mut report = run.run_to_verdict();
 
         for (exemption, counts) in [
             (Exemption::SlowStop, true),
@@ -681,7 +625,11 @@ mod tests {
             (Exemption::FailedTask, false),
         ] {
             report.applied_exemptions = vec![AppliedExemption::new(exemption, [], "")];
-            assert_eq!(deviation(&case, &report).is_none(), counts, "{exemption:?}");
+            assert_eq!(
+                deviation(&case, GuardKind::Case, &run, &report).is_none(),
+                counts,
+                "{exemption:?}"
+            );
         }
     }
 }

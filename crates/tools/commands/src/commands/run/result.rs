@@ -534,6 +534,9 @@ impl RunResult<'_> {
             if has_failed {
                 text += &detail("inspect", &format!("{program} inspect {path} --why"));
                 text += &detail("shrink", &format!("{program} shrink {path}"));
+                if self.report.verdict.has_new_violation() {
+                    text += &detail("keep", &format!("{program} corpus add {path} --expect pass"));
+                }
             }
         }
         text + &detail("reproduce", &self.reproduce)

@@ -17,7 +17,6 @@ use crate::execution::chunks::WorkerFault;
 use crate::execution::supervisor;
 use crate::exit;
 use crate::input::find::{self, LoadedScenario};
-use crate::input::known_failures::add_other_bugs;
 use crate::input::project;
 use crate::input::registry::server::trial_notes;
 use crate::input::trust::open_regular;
@@ -106,7 +105,7 @@ pub(crate) fn manifest(
     let version = recording::build_info(&loaded[0].1.sut);
     let mut planned = Vec::new();
     for (argument, LoadedScenario { sut, mut scenario, .. }) in loaded {
-        add_other_bugs(&mut scenario, known_failures.clone());
+        scenario.add_other_bugs(known_failures.clone());
         let mut entry = ManifestScenario::new(&argument, &scenario);
         entry.options = sut.config_text(&scenario);
         entry.program = program_hashes(&scenario);

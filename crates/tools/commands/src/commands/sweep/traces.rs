@@ -287,7 +287,10 @@ pub(super) fn mark_latest(summary: &SweepSummary) {
     {
         let copy = saved_runs::directory(hash).join(format!("{}.zst", saved_runs::TRACE));
         match saved_runs::write_atomically(&copy, |out| io::copy(&mut File::open(trace)?, out)) {
-            Ok(_) => saved_runs::remove_old(),
+            Ok(_) => {
+                super::origin::remember_source(&copy, trace);
+                saved_runs::remove_old();
+            }
             Err(error) => error.warn(),
         }
     }

@@ -37,6 +37,7 @@ c3.1  put x 7   invoked 0.900s  ok 0.905s
 c2.1  get x     -&gt; 3
 squall inspect traces/lease-read-2417739004.jsonl.zst --why
 squall shrink traces/lease-read-2417739004.jsonl.zst
+squall corpus add traces/lease-read-2417739004.jsonl.zst --expect pass
 squall run lease-read --seed 2417739004</failure>
         </testcase>
         <testcase name="election-safety" classname="lease-read">
@@ -53,6 +54,7 @@ c3.1  put x 7   invoked 0.900s  ok 0.905s
 c2.1  get x     -&gt; 3
 squall inspect traces/lease-read-2417739004.jsonl.zst --why
 squall shrink traces/lease-read-2417739004.jsonl.zst
+squall corpus add traces/lease-read-2417739004.jsonl.zst --expect pass
 squall run lease-read --seed 2417739004</failure>
         </testcase>
         <testcase name="coverage two-leaders-at-once" classname="lease-read"/>

@@ -4,3 +4,9 @@
 fn basic_scenario_passes() {
     squall::test(my_raft::sut(), "basic", 20);
 }
+
+/// Runs the regression tests that `corpus add` has saved.
+#[test]
+fn fixed_bugs_stay_fixed() {
+    squall::test_corpus(my_raft::sut());
+}

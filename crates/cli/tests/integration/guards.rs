@@ -1,0 +1,140 @@
+//! Tests that a saved case still notices its bug after a change has shifted its seeds.
+
+use std::fs;
+
+use crate::corpus::{UNRELIABLE, add, expect, replace_line, words};
+use crate::test_dir::TestDir;
+
+fn read(tmp: &TestDir, path: &str) -> String {
+    fs::read_to_string(tmp.path(path)).unwrap()
+}
+
+/// Gives a case seeds that were never measured, which stands for any change to the system.
+fn shift_seeds(tmp: &TestDir, path: &str) {
+    replace_line(tmp, path, "seed =", "seed = 7000000\n");
+}
+
+/// Returns the arguments of the `corpus add` command in some output.
+fn printed_addition(output: &str) -> &str {
+    output.lines().find_map(|line| Some(line.split_once(" corpus add ")?.1)).expect(output)
+}
+
+/// Checks that the case at `path` fails with its injected bug, and passes without it.
+fn check_guard(tmp: &TestDir, path: &str) {
+    shift_seeds(tmp, path);
+    expect(tmp, 100, "corpus verify");
+
+    replace_line(tmp, path, "inject-bug", "");
+    let output = words(tmp, 0, "corpus verify");
+    assert!(output.contains("; it would have caused 5."), "{output}");
+}
+
+#[test]
+fn shrunk_coincidence_is_guarded_by_a_larger_scenario() {
+    let tmp = TestDir::empty("guard-shrunk");
+    let run = "run overload --inject-bug unbounded-uncommitted --seed 0 --set limits.duration=2s";
+    expect(&tmp, 100, &format!("{run} --no-verify"));
+    let shrunk = expect(&tmp, 0, "shrink latest -o bug.case.toml --max-events 1M").stdout;
+    assert!(shrunk.contains(" other seeds of the "), "{shrunk}");
+
+    let mut files = Vec::from_iter(fs::read_dir(tmp.path(".")).unwrap().flatten());
+    files.retain(|file| file.path().is_file());
+    assert_eq!(files.len(), 1, "only the case was requested: {files:?}");
+
+    let path = add(&tmp, printed_addition(&shrunk));
+    shift_seeds(&tmp, &path);
+    let replayed = words(&tmp, 100, &format!("replay {path}"));
+    assert!(replayed.contains("inspect .squall/diverged.jsonl.zst --why"), "{replayed}");
+    assert!(words(&tmp, 100, "replay .squall/diverged.jsonl.zst").contains("liveness/backlog"));
+    check_guard(&tmp, &path);
+}
+
+#[test]
+fn printed_command_turns_a_failed_run_into_a_regression_test() {
+    for (bug, scenario) in [("no-fsync", "crashes"), ("apply-before-commit", "partitions")] {
+        let tmp = TestDir::empty(&format!("guard-{bug}"));
+        let flags = format!("{scenario} --inject-bug {bug} --set limits.duration=2s");
+        let output = expect(&tmp, 100, &format!("sweep {flags} --seeds 0..3")).stdout;
+        let seed = output.split_once(" --seed ").unwrap().1.split_whitespace().next().unwrap();
+
+        let output = expect(&tmp, 100, &format!("run {flags} --seed {seed} --no-verify")).stdout;
+        check_guard(&tmp, &add(&tmp, printed_addition(&output)));
+    }
+}
+
+/// Returns a scenario with the keys of [`UNRELIABLE`], half of whose seeds fail.
+fn unreliable_scenario() -> String {
+    format!("about = 'x'\nsut{}", UNRELIABLE.split_once("\nsut").unwrap().1)
+}
+
+#[test]
+fn case_keeps_the_scenario_and_the_rate_of_its_sweep() {
+    let tmp = TestDir::empty("guard-swept");
+    fs::create_dir(tmp.path("elsewhere")).unwrap();
+    tmp.write("elsewhere/s.toml", unreliable_scenario());
+    let output = expect(&tmp, 100, "sweep elsewhere/s.toml --seeds 0..60").stdout;
+    fs::remove_file(tmp.path("elsewhere/s.toml")).unwrap();
+
+    // One event allows one other seed, so only the sweep can have seen enough failures.
+    let latest = add(&tmp, "latest --expect pass --max-events 1 --dir latest");
+    assert!(read(&tmp, &latest).contains("seeds = 60 }"));
+    let path = add(&tmp, &format!("{} --max-events 1", printed_addition(&output)));
+    let text = read(&tmp, &path);
+    assert!(
+        text.contains("of = \"origin\", seeds = 60 }") && text.contains("[origin-copy]"),
+        "{text}"
+    );
+    check_guard(&tmp, &path);
+}
+
+#[test]
+fn case_is_untested_until_its_bug_has_been_measured() {
+    let tmp = TestDir::empty("guard-rare");
+    let run = "run s.toml --seed 3 --no-verify";
+    tmp.write("s.toml", unreliable_scenario());
+    expect(&tmp, 100, run);
+
+    // One event allows one other seed, and seed 4 passes.
+    let added = expect(&tmp, 0, "corpus add latest --expect pass --max-events 1").stdout;
+    assert!(added.contains("UNTESTED"), "{added}");
+    let path = added.split_whitespace().nth(1).unwrap();
+
+    let with_bug = read(&tmp, path);
+    replace_line(&tmp, path, "inject-bug", "");
+    for command in ["corpus verify", &format!("replay {path}")] {
+        let output = words(&tmp, 6, &format!("{command} --max-events 50k"));
+        assert!(output.contains("might all pass with the bug too"), "{output}");
+    }
+
+    tmp.write(path, with_bug);
+    assert_eq!(add(&tmp, printed_addition(&added)), path);
+    check_guard(&tmp, path);
+
+    // The guard is now good, but a pass still needs enough of its seeds.
+    let output = words(&tmp, 6, "corpus verify --max-events 1");
+    assert!(output.contains("would have caused 0.") && output.contains("raise --max"), "{output}");
+}
+
+#[test]
+fn earlier_formats_are_guarded_by_their_origin_and_never_untested() {
+    let tmp = TestDir::empty("guard-earlier");
+    tmp.write("s.toml", unreliable_scenario());
+    fs::create_dir(tmp.path("traces")).unwrap();
+
+    // Without a write, no seed of the case itself can fail.
+    let body = "title = 'x'\nseed = 1\nsut = 'squall-demo'\ninject-bug = 'lost-writes'
+        cluster = { nodes = 1, clients = 0 }\nlimits.duration = '10ms'\n";
+    for head in [
+        "squall-case = '1.1'\nname = 's.toml'\nexpect = { verdict = 'pass', sig = 'linearizable/*' }",
+        "squall-case = '1.2'\nexpect = { verdict = 'pass', signatures = ['linearizable/*'] }
+         origin.scenario = 's.toml'\nfailure-rate = { failed = 0, seeds = 100 }",
+    ] {
+        let path = "traces/old.case.toml";
+        tmp.write(path, format!("{head}\n{body}"));
+        assert!(words(&tmp, 100, "corpus verify --max-events 100k").contains("of `s.toml` fails"));
+
+        replace_line(&tmp, path, "inject-bug", "");
+        let output = words(&tmp, 0, "corpus verify --max-events 100k");
+        assert!(output.contains("50 other seeds of `s.toml`; it isn't known to"), "{output}");
+    }
+}
