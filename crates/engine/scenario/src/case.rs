@@ -402,5 +402,8 @@ fn write_table_array(out: &mut String, name: &str, list: &Value) {
 
 fn write_key(out: &mut String, key: &str, value: &Value) {
     let value = toml::Value::try_from(value).expect("scenario documents contain no nulls");
+
+    // A key of a `[[draw]]` entry is a path, which would otherwise be read as nested tables.
+    let key = if key.contains('.') { format!("\"{key}\"") } else { key.to_owned() };
     writeln!(out, "{key} = {value}").expect("writing to a String cannot fail");
 }
