@@ -249,6 +249,7 @@ fn github_workflow_runs() {
 fn gitlab_pipeline_runs() {
     let pipeline = file("gitlab.yml");
     assert_eq!(pipeline["squall-sweep"]["parallel"].as_i64(), Some(8));
+    assert_eq!(pipeline["squall-merge"]["rules"][0]["when"].as_str(), Some("always"));
     let lines = |job: &str| strings(&pipeline[job]["script"]).join("\n");
     let tmp = runner("gitlab");
     let manifest = script(&tmp, &lines("squall-manifest"), &[("CI_PIPELINE_IID", "7")]);

@@ -45,5 +45,9 @@ squall-merge:
   extends: .squall
   stage: merge
   needs: [squall-manifest, squall-sweep]
+  # Report the results of the other shards, even if one has failed.
+  rules:
+    - if: $CI_PIPELINE_SOURCE == "schedule"
+      when: always
   script:
     - ./squall sweep merge --manifest manifest.json --allow-partial chunks/*

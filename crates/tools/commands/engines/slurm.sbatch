@@ -32,10 +32,12 @@ while kill -0 "$worker" 2>/dev/null; do wait "$worker"; code=$?; done
 if { [ "$code" -eq 75 ] || [ "$code" -ge 128 ]; } &&
   [ "${SLURM_RESTART_COUNT:-0}" -lt "$requeues_max" ]; then
   sleep 1
+  # For the last task, SLURM_JOB_ID would name the whole array.
+  task=${SLURM_ARRAY_JOB_ID}_$SLURM_ARRAY_TASK_ID
   # If the task is no longer RUNNING, Slurm has already canceled, preempted or requeued it.
-  if [ "$(squeue -h -j "$SLURM_JOB_ID" -o %T)" = RUNNING ]; then
+  if [ "$(squeue -h -j "$task" -o %T)" = RUNNING ]; then
     echo "exit code $code: requeuing" >&2
-    scontrol requeue "$SLURM_JOB_ID"
+    scontrol requeue "$task"
   fi
 fi
 exit "$code"
