@@ -266,3 +266,15 @@ fn every_command_prints_the_same_record_of_a_run() {
         assert_eq!(record(line).violations[0].sig.check_name(), "linearizable", "{line}");
     }
 }
+
+#[test]
+fn replay_of_a_scenario_and_a_seed_runs_them() {
+    let tmp = TestDir::with_scenarios("replay-seed");
+    let record = |command| {
+        tmp.run(&[command, "crashes", "--seed", "3", "--inject-bug=no-fsync", "--format=json"])
+            .json()
+    };
+    let replayed = record("replay");
+    assert_eq!((&replayed["seed"], &replayed["verdict"]), (&3.into(), &"fail".into()));
+    assert_eq!(replayed["hash"], record("run")["hash"]);
+}

@@ -506,3 +506,33 @@ fn undetected_injected_bug_is_reported() {
         assert_eq!(result.stdout.contains("was not detected in 1 run"), is_missed, "{result:?}");
     }
 }
+
+#[test]
+fn every_signature_has_a_command_that_reruns_a_seed() {
+    let tmp = TestDir::empty("sweep-reruns");
+    let line = "sweep swarm --inject-bug send-before-persist-appends --seeds 0..8 --verify none";
+    let output = run(&tmp, line).stdout;
+
+    let signatures = output.split("\n\n").filter(|block| block.contains(" of swarm"));
+    let signatures = Vec::from_iter(signatures);
+    assert!(signatures.len() > 3, "{output}");
+    assert!(signatures.iter().all(|block| block.contains("squall run swarm --seed ")), "{output}");
+}
+
+#[test]
+fn passing_sweep_says_what_it_has_done_and_only_names_its_routine_notes() {
+    let tmp = TestDir::empty("sweep-extent");
+    let line = "sweep swarm --seeds 0..60 --no-require-coverage";
+    let output = run(&tmp, line).stdout;
+    let verbose = run(&tmp, &format!("{line} -v")).stdout;
+    assert!(output.contains("contents untested") && !output.contains("replicas agree"), "{output}");
+    assert!(verbose.contains("(no other replica runs its release)"), "{verbose}");
+
+    let one = run(&tmp, "run steady --seed 1").stdout;
+    let operations = one.split_whitespace().nth(1).unwrap();
+    let swept = run(&tmp, "sweep steady --seeds 1..2 --no-require-coverage").stdout;
+    assert!(
+        swept.contains(&format!("ran  {operations} operations and 0 faults in ")),
+        "{one}{swept}"
+    );
+}

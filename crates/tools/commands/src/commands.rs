@@ -20,6 +20,7 @@ mod shrink;
 pub(crate) mod sweep;
 mod worker;
 
+use std::ffi::OsString;
 use std::process::ExitCode;
 use std::time::Duration;
 
@@ -130,7 +131,7 @@ impl Args {
     /// Parses the process's arguments. Exits after printing a usage error, the help text or the
     /// version.
     pub(crate) fn from_process() -> Args {
-        let parsed = Args::command().try_get_matches().and_then(|matches| {
+        let parsed = Args::command().try_get_matches_from(arguments()).and_then(|matches| {
             if flag(&matches, "quiet") == Some(true) {
                 progress::silence();
             }
@@ -259,6 +260,18 @@ enum SweepCommand {
     /// Combine the results of a sharded sweep into one verdict
     #[command(arg = color())]
     Merge(MergeArgs),
+}
+
+/// Returns the arguments of this process. A scenario and a seed determine a run, so
+/// `replay SCENARIO --seed N` means the same as `run`, with all of its flags.
+fn arguments() -> Vec<OsString> {
+    let mut arguments = Vec::from_iter(std::env::args_os());
+    let is_seed = |word: &OsString| word.to_string_lossy().split('=').next() == Some("--seed");
+    if arguments.get(1).is_some_and(|command| command == "replay") && arguments.iter().any(is_seed)
+    {
+        arguments[1] = "run".into();
+    }
+    arguments
 }
 
 /// The visible commands, grouped by task for `--help`.

@@ -334,7 +334,22 @@ fn usual_reason<'a>(summary: &'a SweepSummary, check: &str) -> &'a str {
 
 /// Returns a sentence for each topic of a sweep's notes, starting with the longest outage.
 pub(crate) fn describe_notes(summary: &SweepSummary) -> Vec<String> {
-    // Combine the scenarios, and remember the one that each example comes from.
+    let mut topics = Vec::from_iter(notes_by_topic(summary).into_values());
+    topics.retain(|(totals, _)| !totals.example.is_routine || 2 * totals.runs > summary.run);
+    topics.sort_by_key(|(totals, _)| Reverse(totals.example.duration));
+    topics.iter().map(|(totals, scenario)| format_note_totals(totals, scenario)).collect()
+}
+
+/// Returns the note on long outages if at most one run in ten has had one. The harshest combinations of
+/// faults cause that many in a correct system.
+pub(crate) fn routine_outages(summary: &SweepSummary) -> Option<Caveat> {
+    let (totals, scenario) = notes_by_topic(summary).remove("outage")?;
+    (10 * totals.runs <= summary.run)
+        .then(|| Caveat::sentence(format_note_totals(&totals, scenario)))
+}
+
+/// Returns the notes of all scenarios by topic, each with the scenario that its example comes from.
+fn notes_by_topic(summary: &SweepSummary) -> BTreeMap<&str, (NoteTotals, &str)> {
     let mut topics: BTreeMap<&str, (NoteTotals, &str)> = BTreeMap::new();
     for scenario in &summary.scenarios {
         for (topic, totals) in &scenario.notes {
@@ -348,11 +363,7 @@ pub(crate) fn describe_notes(summary: &SweepSummary) -> Vec<String> {
             sum.add(totals);
         }
     }
-
-    let mut topics = Vec::from_iter(topics.into_values());
-    topics.retain(|(totals, _)| !totals.example.is_routine || 2 * totals.runs > summary.run);
-    topics.sort_by_key(|(totals, _)| Reverse(totals.example.duration));
-    topics.iter().map(|(totals, scenario)| format_note_totals(totals, scenario)).collect()
+    topics
 }
 
 fn format_note_totals(NoteTotals { runs, example, seed }: &NoteTotals, scenario: &str) -> String {

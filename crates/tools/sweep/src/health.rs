@@ -24,8 +24,26 @@ fn results(summary: &SweepSummary, check: HealthCheck) -> BTreeMap<HealthResult,
 /// Returns a sentence for each reason why runs have left a health check untested, which weakens their
 /// pass. If `is_verbose` is set, there is one for every other result too.
 pub(crate) fn describe(summary: &SweepSummary, is_verbose: bool) -> Vec<String> {
+    describe_checks(summary, HealthCheck::ALL, is_verbose)
+}
+
+/// Returns whether some runs could not test `check`, although more of them have. The faults of any
+/// sweep cause that, for example by destroying a node.
+pub(crate) fn has_routine_gap(summary: &SweepSummary, check: HealthCheck) -> bool {
+    let results = results(summary, check);
+    let gaps = results.iter().filter(|(result, _)| result.is_gap());
+    let untested: u64 = gaps.map(|(_, runs)| runs).sum();
+    untested > 0 && results.get(&HealthResult::Met).is_some_and(|met| *met > untested)
+}
+
+/// Like [`describe`], for some of the `checks`.
+pub(crate) fn describe_checks(
+    summary: &SweepSummary,
+    checks: impl IntoIterator<Item = HealthCheck>,
+    is_verbose: bool,
+) -> Vec<String> {
     let mut sentences = Vec::new();
-    for check in HealthCheck::ALL {
+    for check in checks {
         let results = results(summary, check).into_iter();
         for (result, runs) in results.filter(|(result, _)| is_verbose || result.is_gap()) {
             let runs = format_count(runs, "run", "runs");

@@ -136,11 +136,7 @@ fn failures(summary: &SweepSummary, heading: &str, is_listed: fn(&Status) -> boo
             format!(" <a href=\"{}\">Open the report</a>", escape(page))
         });
         let scenarios: Vec<&str> = group.scenarios.keys().map(String::as_str).collect();
-        // Other reports leave out the plain run if it would lead with another violation.
-        let mut commands = group.commands(&summary.program);
-        if !commands.contains(&group.reproduce) {
-            commands.push(group.reproduce.clone());
-        }
+        let commands = group.commands(&summary.program);
         let commands = commands.into_iter().map(|command| {
             format!("<pre><code class=\"language-sh\">{}</code></pre>", escape(&command))
         });

@@ -30,6 +30,8 @@ pub(crate) struct Problem {
     pub(crate) message_count: Option<String>,
     /// Lines that must not be wrapped: evidence, followed by the command to run next.
     pub(crate) lines: Vec<String>,
+    /// For a signature, the one of the `lines` that reruns a seed with it.
+    rerun: String,
     /// Whether the problem is a new signature.
     pub(crate) is_failure: bool,
     /// Whether the signature has only occurred after another one, under which it is listed.
@@ -50,10 +52,12 @@ impl Problem {
         std::iter::once(&self.message).chain(&self.other_messages)
     }
 
-    /// Drops all of a signature's details except its message and its first command.
+    /// Drops all of a signature's details except its message, its first command and the one that reruns
+    /// its seed.
     pub(crate) fn shorten(&mut self) {
         if self.is_failure {
-            self.lines.truncate(1);
+            let rerun = self.lines.drain(1..).find(|line| *line == self.rerun);
+            self.lines.extend(rerun);
         }
     }
 
@@ -147,6 +151,7 @@ fn failure(summary: &SweepSummary, group: &FailureGroup) -> Problem {
         other_messages: other_messages(group),
         message_count: (group.seeds > 1).then(|| count_messages(&[group])),
         lines,
+        rerun: group.reproduce.clone(),
         is_failure: true,
         is_nested: group.after.is_some(),
     }

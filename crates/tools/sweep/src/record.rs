@@ -27,6 +27,12 @@ pub const WRITES_COUNTER: &str = "writes";
 /// The name of the counter for a run's write operations that have succeeded.
 pub const SUCCESSFUL_WRITES_COUNTER: &str = "writes-ok";
 
+/// The name of the counter for a run's faults that have had an effect.
+pub const EFFECTIVE_FAULTS_COUNTER: &str = "faults-effective";
+
+/// The name of the counter for a run's simulated time, in milliseconds.
+pub const SIMULATED_TIME_COUNTER: &str = "simulated-ms";
+
 /// The name of the counter for the runs that have completed their final checks despite a known failure.
 pub const KNOWN_COMPLETE_COUNTER: &str = "known-complete";
 

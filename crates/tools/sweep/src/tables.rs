@@ -9,6 +9,7 @@ use squall_trace::CoveragePoint;
 use squall_trace::text::format_time;
 
 use crate::format::{format_count, format_thousands};
+use crate::record::{EFFECTIVE_FAULTS_COUNTER, SIMULATED_TIME_COUNTER};
 use crate::recovery::{AvailabilityStats, SlowestRun};
 use crate::run_record::RunId;
 use crate::summary::{ScenarioSummary, SweepSummary};
@@ -133,6 +134,22 @@ pub(crate) fn statistics(summary: &SweepSummary) -> Vec<(&'static str, String)> 
     }
     lines.extend(availability(summary).into_iter().map(|line| ("outage", line)));
     lines
+}
+
+/// Describes how much a sweep has done: its operations, faults and simulated time. Returns `None` if it
+/// has no run that recorded its time.
+pub(crate) fn extent(summary: &SweepSummary) -> Option<String> {
+    let time = match counter_total(summary, SIMULATED_TIME_COUNTER) {
+        0 => return None,
+        milliseconds @ ..60_000 => format_time(milliseconds * 1_000_000),
+        milliseconds @ ..3_600_000 => {
+            format!("{}m{:02}s", milliseconds / 60_000, milliseconds / 1_000 % 60)
+        }
+        milliseconds => format!("{}h{:02}m", milliseconds / 3_600_000, milliseconds / 60_000 % 60),
+    };
+    let operations = format_count(counter_total(summary, "ops-invoked"), "operation", "operations");
+    let faults = format_count(counter_total(summary, EFFECTIVE_FAULTS_COUNTER), "fault", "faults");
+    Some(format!("{operations} and {faults} in {time} of simulated time"))
 }
 
 /// Returns report lines for a sweep's longest read and write outages, and for the results of its

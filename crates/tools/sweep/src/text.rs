@@ -3,9 +3,10 @@
 use crate::caveats::{self, Caveat, render_caveats, render_exemptions};
 use squall_system::Nanos;
 use squall_trace::text::shell_quote;
-use squall_trace::{Signature, TestVerdict};
+use squall_trace::{HealthCheck, Signature, TestVerdict};
 
 use crate::format::{TEXT_COLUMN, format_thousands, wrap_text};
+use crate::health;
 use crate::manifest::SweepManifest;
 use crate::problems::problems;
 use crate::summary::SweepSummary;
@@ -93,6 +94,10 @@ pub fn render_summary(summary: &SweepSummary, label: &str, is_verbose: bool) -> 
         text.push('\n');
     }
 
+    let has_failed = matches!(summary.verdict, TestVerdict::Fail | TestVerdict::Nondeterministic);
+    if let Some(extent) = tables::extent(summary).filter(|_| is_verbose || !has_failed) {
+        text += &format!("     ran  {}\n", wrap_text(&extent, TEXT_COLUMN, TEXT_COLUMN));
+    }
     if let Some(results) = caveats::basic_tests(summary) {
         text += &format!("   basic  {}\n", wrap_text(&results, TEXT_COLUMN, TEXT_COLUMN));
     }
@@ -108,16 +113,37 @@ pub fn render_summary(summary: &SweepSummary, label: &str, is_verbose: bool) -> 
     }
     text += &render_exemptions(&caveats::exemptions_of_sweep(summary));
     text.extend(summary.relaxed.iter().map(|sentence| caveats::render_relaxations(sentence)));
-    text += &caveats::render_health(&crate::health::describe(summary, is_verbose), is_verbose);
-
-    // The notes say what a pass is worth. After a failure, they would only bury the problems.
-    let mut notes = caveats::of_sweep(summary, is_verbose);
-    if !is_verbose {
-        notes = notes.iter().map(|note| Caveat::sentence(note.brief())).collect();
-    }
-    let has_failed = matches!(summary.verdict, TestVerdict::Fail | TestVerdict::Nondeterministic);
-    text += &render_caveats(&notes, is_verbose || !has_failed);
+    text += &format_notes(summary, is_verbose, has_failed);
     text + &format!("{label}  {}\n", wrap_text(&format_totals(summary), TEXT_COLUMN, TEXT_COLUMN))
+}
+
+/// Formats the notes that say what a pass is worth. Unless `is_verbose` is set, those that nearly every
+/// sweep has are only named, together. After a failure, the others are limited to a few lines too,
+/// because they would bury the problems.
+fn format_notes(summary: &SweepSummary, is_verbose: bool, has_failed: bool) -> String {
+    let mut notes = caveats::of_sweep(summary, is_verbose);
+    if is_verbose {
+        let health = caveats::render_health(&health::describe(summary, true), true);
+        return health + &render_caveats(&notes, true);
+    }
+
+    let is_routine = |check: &HealthCheck| health::has_routine_gap(summary, *check);
+    let (routine, others): (Vec<_>, Vec<_>) = HealthCheck::ALL.into_iter().partition(is_routine);
+    let mut names =
+        Vec::from_iter(routine.iter().map(|check| format!("{} untested", check.name())));
+    if let Some(outages) = caveats::routine_outages(summary) {
+        notes.retain(|note| *note != outages);
+        names.push("long outages".to_owned());
+    }
+
+    let mut text = caveats::render_health(&health::describe_checks(summary, others, false), false);
+    let notes = Vec::from_iter(notes.iter().map(|note| Caveat::sentence(note.brief())));
+    text += &render_caveats(&notes, !has_failed);
+    if !names.is_empty() {
+        let line = format!("in some runs: {} (see -v)", names.join(", "));
+        text += &render_caveats(&[Caveat::sentence(line)], true);
+    }
+    text
 }
 
 /// Formats the number of runs with each result, starting with those that failed.

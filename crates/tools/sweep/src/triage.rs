@@ -234,9 +234,7 @@ impl FailureGroup {
         if self.status == Status::New {
             commands.push(keep);
         }
-        if self.position == 0 {
-            commands.push(self.reproduce.clone());
-        }
+        commands.push(self.reproduce.clone());
         commands
     }
 

@@ -52,7 +52,8 @@ const DIVERGED_TRACE: &str = ".squall/diverged.jsonl.zst";
 /// Arguments of `squall replay`.
 #[derive(Debug, ClapArgs)]
 pub(crate) struct ReplayArgs {
-    /// A trace or case file, a run directory, a run ID, or `latest`.
+    /// A trace or case file, a run directory, a run ID, or `latest`. With --seed N, this is a
+    /// scenario, as for `squall run`.
     #[arg(value_name = "TARGET")]
     target: String,
     /// Under gdb or lldb, stop just before a node handles or produces the event with this number.

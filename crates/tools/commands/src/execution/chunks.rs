@@ -20,7 +20,8 @@ use squall_scenario::judge::decide;
 use squall_simulator::{EffectivePlan, RunReport};
 use squall_sweep::caveats::WORKAROUNDS;
 use squall_sweep::record::{
-    KNOWN_COMPLETE_COUNTER, RunTotals, SUCCESSFUL_WRITES_COUNTER, WRITES_COUNTER,
+    EFFECTIVE_FAULTS_COUNTER, KNOWN_COMPLETE_COUNTER, RunTotals, SIMULATED_TIME_COUNTER,
+    SUCCESSFUL_WRITES_COUNTER, WRITES_COUNTER,
 };
 use squall_sweep::text::format_reproduce_command;
 use squall_sweep::workers::protocol::{Job, Reply, SeedsRequest, TraceRequest};
@@ -347,6 +348,9 @@ fn totals(planned: &PlannedRun, report: &RunReport, explanation: Vec<String>) ->
     run.unreported = unreported.iter().map(|kind| kind.name()).collect();
     run.counters = report.counters.entries();
     run.counters.push(("events", report.events));
+    run.counters.push((EFFECTIVE_FAULTS_COUNTER, report.effective_faults));
+    run.counters
+        .push((SIMULATED_TIME_COUNTER, report.end_time / squall_system::options::MILLISECOND));
     let writes = report.history.operations.iter().filter(|operation| !operation.op.is_read());
     let successes = writes.clone().filter(|write| matches!(write.outcome, Outcome::Ok { .. }));
     run.counters.push((WRITES_COUNTER, writes.count() as u64));
