@@ -65,6 +65,14 @@ fn json_lines(bytes: &[u8]) -> Vec<Value> {
     serde_json::Deserializer::from_slice(bytes).into_iter().map(Result::unwrap).collect()
 }
 
+/// Sorts the kinds of event that a node declares, which are a set.
+fn with_sorted_reports(mut event: Value) -> Value {
+    if let Some(Value::Array(kinds)) = event.get_mut("reports") {
+        kinds.sort_by_key(Value::to_string);
+    }
+    event
+}
+
 /// Opens a trace with every command that reads it without its system.
 fn check_reading(tmp: &TestDir, trace: &str) {
     let lines = json_lines(&zstd::decode_all(&*fs::read(tmp.path(trace)).unwrap()).unwrap());
@@ -73,7 +81,8 @@ fn check_reading(tmp: &TestDir, trace: &str) {
 
     let listed = run(tmp, &format!("inspect {trace} --format json"), &[0]);
     let body = lines[1..].iter().filter(|line| line["k"] != "mark" && line["k"] != "end");
-    assert!(json_lines(listed.stdout.as_bytes()).iter().eq(body), "{trace} lists other events");
+    let listed = json_lines(listed.stdout.as_bytes()).into_iter().map(with_sorted_reports);
+    assert!(listed.eq(body.cloned().map(with_sorted_reports)), "{trace} lists other events");
     for view in ["--at 500ms", "--lanes", "--why n1"] {
         assert!(run(tmp, &format!("inspect {trace} {view}"), &[0]).stdout.contains("n1"));
     }

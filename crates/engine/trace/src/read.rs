@@ -218,7 +218,8 @@ impl<R: BufRead> TraceReader<R> {
         // This build knows a line if writing it again loses nothing. The spelling usually agrees too,
         // which saves parsing it.
         let is_known = understood == line.text
-            || serde_json::from_str::<Value>(&understood).is_ok_and(|again| again == *fields);
+            || serde_json::from_str::<Value>(&understood)
+                .is_ok_and(|again| has_same_data(&again, fields));
         if !is_known {
             let unknown = UnknownLine::new(fields, line.number, events_before, self.now);
             line.unknown = Some(Box::new(unknown));
@@ -268,6 +269,20 @@ impl<R: BufRead> Iterator for TraceReader<R> {
         self.is_truncated = line.is_none() && self.footer.is_none();
         line
     }
+}
+
+/// Returns whether two lines are equal, apart from the order of their lists of names. Such a list may be
+/// a set, which each build writes in the order of its own declarations.
+fn has_same_data(one: &Value, other: &Value) -> bool {
+    let sorted = |line: &Value| {
+        let mut line = line.clone();
+        let fields = line.as_object_mut().into_iter().flat_map(Map::values_mut);
+        for list in fields.filter_map(Value::as_array_mut) {
+            list.sort_by(|a, b| a.as_str().cmp(&b.as_str()));
+        }
+        line
+    };
+    one == other || sorted(one) == sorted(other)
 }
 
 /// Parses a line that is not an event. Returns `None` if this build can't read it.
@@ -676,6 +691,15 @@ mod tests {
             assert_eq!(Some(&*unknown.text), line.lines().next());
             assert_eq!((unknown.number, unknown.events, trace.events.len()), (7, 5, events));
             assert!(trace.footer.is_some());
+        }
+    }
+
+    #[test]
+    fn set_in_the_order_of_another_build_is_known() {
+        let timer = r#""k":"timer.fire","node":"n1","timer":"tick""#;
+        for reports in [r#"["raft.role","raft.vote"]"#, r#"["raft.vote","raft.role"]"#] {
+            let start = format!(r#""k":"node.start","node":"n1","inc":0,"reports":{reports}"#);
+            assert_eq!(load(&change(&written(&ticks(1)), timer, &start)).unknown, []);
         }
     }
 

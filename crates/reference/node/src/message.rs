@@ -1,7 +1,7 @@
 //! Validation of Raft messages, and summaries of entries.
 
 use raft::eraftpb::{Entry, EntryType, Message, MessageType};
-use squall_system::{Digest, EntryFingerprint, EntryKind, NodeId, NodeSet, RaftEvent};
+use squall_system::{Digest, EntryFingerprint, EntryKind, Named, NodeId, NodeSet, RaftEvent};
 
 /// Returns whether a message from the network is safe to pass to the Raft library. The library
 /// accepts message types that are meant for local use only, and panics on some malformed messages.
@@ -72,8 +72,10 @@ fn kind(entry: &Entry) -> EntryKind {
 
 /// Returns the term and digest of an entry.
 pub(crate) fn fingerprint(entry: &Entry) -> EntryFingerprint {
-    let digest =
-        Digest::new().add_u64(kind(entry) as u64).add_bytes(&entry.data).add_bytes(&entry.context);
+    let digest = Digest::new()
+        .add_u64(kind(entry).name_hash())
+        .add_bytes(&entry.data)
+        .add_bytes(&entry.context);
     EntryFingerprint { term: entry.term, digest: digest.finish() }
 }
 

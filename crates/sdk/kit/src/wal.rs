@@ -11,7 +11,7 @@
 use bytes::Bytes;
 use squall_system::{
     Digest, DiskError, Effect, Effects, EntryFingerprint, EntryKind, FilePath, Halt, HaltReason,
-    NodeId,
+    Named, NodeId,
 };
 
 use crate::codec::{Reader, put_bytes, put_varint};
@@ -44,7 +44,7 @@ impl WalEntry {
     /// Returns the entry's term and a digest of its kind and data.
     #[must_use]
     pub fn fingerprint(&self) -> EntryFingerprint {
-        let digest = Digest::new().add_u64(self.kind as u64).add_bytes(&self.data).finish();
+        let digest = Digest::new().add_u64(self.kind.name_hash()).add_bytes(&self.data).finish();
         EntryFingerprint { term: self.term, digest }
     }
 }
