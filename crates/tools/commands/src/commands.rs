@@ -17,7 +17,7 @@ mod replay;
 mod report;
 mod run;
 mod shrink;
-pub(crate) mod sweep;
+mod sweep;
 mod worker;
 
 use std::ffi::OsString;

@@ -15,12 +15,10 @@ mod args;
 mod driver;
 mod manifest;
 mod merge;
-pub(crate) mod origin;
 mod progress;
 mod reports;
 mod result;
 mod stop;
-mod store;
 mod traces;
 
 use std::collections::BTreeMap;
@@ -40,11 +38,11 @@ use crate::input::find;
 use crate::printing::format;
 use crate::printing::output::{self, Color, CommandError, Format, Style};
 use crate::storage::saved_runs;
+use crate::storage::sweep_store::{self, ResultsDir};
 use args::ShardArg;
 use driver::Driver;
 use progress::SweepProgress;
 use stop::Stop;
-use store::ResultsDir;
 use traces::Traces;
 
 /// Runs `squall sweep` and returns its exit code.
@@ -54,7 +52,7 @@ pub(crate) fn sweep(args: &SweepArgs, context: &Context) -> Result<u8, CommandEr
 
     // From here on, an error or a kill must not leave the reports of an earlier sweep in place.
     let earlier_results =
-        args.out.as_deref().filter(|out| out.join(store::MANIFEST_FILE).is_file());
+        args.out.as_deref().filter(|out| out.join(sweep_store::MANIFEST_FILE).is_file());
     args.reports.remove_old_files(earlier_results);
 
     // Creating the manifest includes the trial of a server, which can take minutes.
@@ -137,7 +135,7 @@ fn run(mut driver: Driver<'_>, chunks: &[u64], context: &Context) -> SweepSummar
 
     let directory = driver.sink.directory();
     let resume = match directory {
-        Some(out) => result::resume_command(manifest, &out.join(store::MANIFEST_FILE), out),
+        Some(out) => result::resume_command(manifest, &out.join(sweep_store::MANIFEST_FILE), out),
         None => "run the same command again".to_owned(),
     };
     let scope = MergeScope { chunks, early_end, resume };
@@ -175,7 +173,7 @@ fn load_manifest(
         return Ok((new.manifest, description));
     };
 
-    let manifest = store::read_manifest_file(path)?;
+    let manifest = sweep_store::read_manifest_file(path)?;
     check_same_build(&manifest, context)?;
     manifest::check_same_programs(&manifest)?;
 
@@ -188,7 +186,7 @@ fn load_manifest(
 fn input_files(args: &SweepArgs) -> Vec<PathBuf> {
     let mut inputs = args.what.input_files();
     inputs.extend(args.manifest.clone());
-    inputs.extend(args.out.iter().map(|directory| directory.join(store::MANIFEST_FILE)));
+    inputs.extend(args.out.iter().map(|directory| directory.join(sweep_store::MANIFEST_FILE)));
     inputs
 }
 
@@ -324,7 +322,7 @@ impl RecordSink {
     /// Loads the results saved by earlier runs of the same sweep, so that it can resume.
     fn load(&self, set: &mut RecordSet<'_>) -> Result<(), CommandError> {
         let RecordSink::Store(store) = self else { return Ok(()) };
-        store::load(store.directory(), set)?;
+        sweep_store::load(store.directory(), set)?;
 
         for refused in set.rejected_records() {
             if let squall_sweep::record_set::RecordError::OtherManifest(_) = refused.reason {

@@ -20,12 +20,12 @@ use squall_sweep::text::SYMPTOM_HINT;
 use squall_trace::{CheckId, Violation};
 
 use crate::args::GuardArgs;
-use crate::commands::sweep::origin::swept_origin;
 use crate::context::Context;
 use crate::execution::{record, rerun};
 use crate::input::{find, project};
 use crate::printing::output::CommandError;
 use crate::printing::{format, invocation};
+use crate::storage::sweep_origin::swept_origin;
 
 /// Runs a case, repeats it in a fresh process to check determinism, and compares the verdict with
 /// the expected one.

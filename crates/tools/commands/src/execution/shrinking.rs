@@ -29,7 +29,6 @@ use squall_trace::{
     CheckId, Event, InconclusiveCause, Question, Signature, Tally, TestVerdict, Verdict,
 };
 
-use crate::commands::sweep::origin::results_directory;
 use crate::context::Context;
 use crate::execution::signals::Signals;
 use crate::execution::{case, record, status};
@@ -39,6 +38,7 @@ use crate::input::traces::{self, RecordedRun};
 use crate::input::trust::EXEC_PREFIX;
 use crate::printing::output::{self, CommandError, Style};
 use crate::printing::{format, invocation, progress};
+use crate::storage::sweep_origin::results_directory;
 use crate::storage::{destination, html, saved_runs};
 
 /// The maximum number of faults to list in the output. The same limit applies separately to

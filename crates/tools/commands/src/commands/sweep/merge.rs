@@ -6,13 +6,15 @@ use std::path::{Path, PathBuf};
 use squall_sweep::{EarlyEnd, MergeScope, RecordSet, SweepManifest};
 
 use super::args::MergeArgs;
-use super::{result, store};
+use super::result;
 use crate::printing::output::{self, Color, CommandError};
+use crate::storage::sweep_store;
 
 /// Runs `squall sweep merge` and returns its exit code.
 pub(crate) fn merge(args: &MergeArgs, color: Color) -> Result<u8, CommandError> {
     // An error must not leave the reports of an earlier sweep in place.
-    let path = args.manifest.clone().unwrap_or_else(|| args.from[0].join(store::MANIFEST_FILE));
+    let path =
+        args.manifest.clone().unwrap_or_else(|| args.from[0].join(sweep_store::MANIFEST_FILE));
     args.reports.prepare_outputs(None, &[&args.from[..], std::slice::from_ref(&path)].concat())?;
     args.reports.remove_old_files(None);
 
@@ -22,7 +24,7 @@ pub(crate) fn merge(args: &MergeArgs, color: Color) -> Result<u8, CommandError> 
             path.display()
         )));
     }
-    let manifest = store::read_manifest_file(&path)?;
+    let manifest = sweep_store::read_manifest_file(&path)?;
     super::manifest::check_same_programs(&manifest)?;
 
     let set = read(&manifest, &args.from)?;
@@ -62,9 +64,9 @@ fn read<'a>(manifest: &'a SweepManifest, from: &[PathBuf]) -> Result<RecordSet<'
                 CommandError::environment(format!("cannot read stdin: {error}"))
             })?;
         } else if path.is_file() {
-            store::load_file(path, &mut set)?;
+            sweep_store::load_file(path, &mut set)?;
         } else {
-            store::load(path, &mut set)?;
+            sweep_store::load(path, &mut set)?;
         }
     }
 

@@ -15,13 +15,13 @@ use squall_trace::{Status, TestVerdict};
 use super::args::SweepArgs;
 use super::reports::{self, SweepReportArgs};
 use super::stop::{self, Stop};
-use super::{manifest, store, traces};
+use super::{manifest, traces};
 use crate::args::DetailArgs;
 use crate::context::Context;
 use crate::execution::{shrinking, status};
 use crate::printing::format;
 use crate::printing::output::{self, Color, CommandError, Format};
-use crate::storage::{html, sweep_traces};
+use crate::storage::{html, sweep_store, sweep_traces};
 
 /// Returns the first line of JSON output, which describes the sweep.
 pub(crate) fn start_json_line(manifest: &SweepManifest, shard: Shard, jobs: usize) -> String {
@@ -165,7 +165,7 @@ pub(super) fn report_without_manifest(args: &SweepArgs, stop: &Stop, color: Colo
     status::server::report_interruption();
 
     let manifest = match &args.manifest {
-        Some(path) => store::read_manifest_file(path),
+        Some(path) => sweep_store::read_manifest_file(path),
         None => manifest::outline(&args.what),
     };
     let published = manifest.and_then(|manifest| {

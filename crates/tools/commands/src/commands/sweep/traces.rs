@@ -20,8 +20,8 @@ use squall_sweep::{ChunkRecord, RecordSet, RunId, SweepManifest, SweepSummary};
 use squall_trace::{Signature, Status, TestVerdict};
 
 use crate::printing::format;
-use crate::storage::saved_runs;
 use crate::storage::sweep_traces::{self, page_name, trace_name};
+use crate::storage::{saved_runs, sweep_origin};
 
 /// Something that needs a trace of its own.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
@@ -288,7 +288,7 @@ pub(super) fn mark_latest(summary: &SweepSummary) {
         let copy = saved_runs::directory(hash).join(format!("{}.zst", saved_runs::TRACE));
         match saved_runs::write_atomically(&copy, |out| io::copy(&mut File::open(trace)?, out)) {
             Ok(_) => {
-                super::origin::remember_source(&copy, trace);
+                sweep_origin::remember_source(&copy, trace);
                 saved_runs::remove_old();
             }
             Err(error) => error.warn(),

@@ -9,15 +9,14 @@ use squall::internal::{lookup, recording};
 use squall_scenario::{Case, Scenario};
 use squall_sweep::{MergeScope, RecordSet};
 
-use super::store;
 use crate::input::trust::open_regular;
-use crate::storage::sweep_traces;
+use crate::storage::{sweep_store, sweep_traces};
 
 /// The file next to the copy of a sweep's trace that has the path of the original.
 const SOURCE_FILE: &str = "source";
 
 /// Records that `copy` was made from the `trace` of a sweep, so that `latest` leads back to its results.
-pub(super) fn remember_source(copy: &Path, trace: &str) {
+pub(crate) fn remember_source(copy: &Path, trace: &str) {
     if let Ok(mut file) = recording::create_file(&copy.with_file_name(SOURCE_FILE)) {
         let _ = file.write_all(trace.as_bytes());
     }
@@ -34,7 +33,7 @@ fn source_of(copy: &Path) -> Option<PathBuf> {
 pub(crate) fn results_directory(file: &Path) -> Option<&Path> {
     let directory =
         file.parent().filter(|path| path.ends_with(sweep_traces::DIRECTORY))?.parent()?;
-    directory.join(store::MANIFEST_FILE).is_file().then_some(directory)
+    directory.join(sweep_store::MANIFEST_FILE).is_file().then_some(directory)
 }
 
 /// Returns the scenario that a sweep has run, and how many of its seeds had the bug of `case`.
@@ -42,9 +41,10 @@ pub(crate) fn results_directory(file: &Path) -> Option<&Path> {
 pub(crate) fn swept_origin(trace: &Path, case: &Case) -> Option<(Scenario, Sample)> {
     let source = source_of(trace);
     let directory = results_directory(source.as_deref().unwrap_or(trace))?;
-    let manifest = store::read_manifest_file(&directory.join(store::MANIFEST_FILE)).ok()?;
+    let manifest =
+        sweep_store::read_manifest_file(&directory.join(sweep_store::MANIFEST_FILE)).ok()?;
     let mut records = RecordSet::new(&manifest);
-    store::load(directory, &mut records).ok()?;
+    sweep_store::load(directory, &mut records).ok()?;
 
     let chunks = manifest.execution_order();
     let scope = MergeScope { chunks: &chunks, early_end: None, resume: String::new() };
