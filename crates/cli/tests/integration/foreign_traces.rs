@@ -82,6 +82,16 @@ fn unknown_line_is_shown_and_prevents_a_pass() {
 }
 
 #[test]
+fn verdict_without_a_known_cause_prevents_a_pass() {
+    let mut trace = Trace::record("steady", 0);
+    for verdict in ["novelty", "fail", "inconclusive"] {
+        trace.first("end")["verdict"] = json!(verdict);
+        let checked = trace.run("check", &[]);
+        assert!(checked.code == 5 && checked.stdout.contains("no known cause"), "{checked:?}");
+    }
+}
+
+#[test]
 fn unknown_line_does_not_hide_a_violation() {
     let mut trace = Trace::record("raftexample", 100);
     trace.first("phase")["name"] = json!("novelty");

@@ -11,6 +11,7 @@ use squall_history::linearizability::SearchLimits;
 use squall_scenario::Plan;
 use squall_simulator::{check_events, check_stored_event};
 use squall_system::Nanos;
+use squall_trace::text::escape_controls;
 use squall_trace::{CheckId, Inconclusive, InconclusiveCause, TraceError, TraceFooter, Violation};
 
 use crate::args::OutputArgs;
@@ -126,6 +127,9 @@ fn check_trace(bytes: &[u8], found: &ImportedHistory) -> Result<CheckedTrace, Tr
         return Err(error);
     }
 
+    let footer = reader.footer().cloned().expect("a trace without a footer is invalid");
+    let gap = gap.or_else(|| unexplained_verdict(&footer, &recorded));
+
     // A missing event can look like a violation: without a write, its value was never written. So
     // beyond that event, rely on the build that wrote the trace, which saw all of them. The same goes
     // for a rule that only that build has.
@@ -138,8 +142,19 @@ fn check_trace(bytes: &[u8], found: &ImportedHistory) -> Result<CheckedTrace, Tr
     violations.extend(recorded);
     violations.sort_by_key(Violation::precedence);
 
-    let footer = reader.footer().cloned().expect("a trace without a footer is invalid");
     Ok(CheckedTrace { violations, footer, gap })
+}
+
+/// Returns a sentence about the verdict in a `footer`, if this build can't tell how the run came by it.
+fn unexplained_verdict(footer: &TraceFooter, recorded: &[Violation]) -> Option<String> {
+    let verdict = escape_controls(&footer.verdict);
+    let is_explained = match &*verdict {
+        "pass" => true,
+        "fail" => !recorded.is_empty(),
+        "inconclusive" => footer.cause.is_some(),
+        _ => false,
+    };
+    (!is_explained).then(|| format!("the trace has the verdict `{verdict}`, but no known cause"))
 }
 
 /// Adjusts the verdict on a run's history to a `gap` in its trace, which rules out a pass.
