@@ -88,6 +88,20 @@ fn case_keeps_the_scenario_and_the_rate_of_its_sweep() {
 }
 
 #[test]
+fn other_scenario_with_the_same_name_is_not_the_origin_of_a_trace() {
+    let tmp = TestDir::empty("guard-namesake");
+    tmp.write("mine.toml", unreliable_scenario());
+    expect(&tmp, 100, "sweep ./mine.toml --seeds 0..40 --out swept");
+    let traces = fs::read_dir(tmp.path("swept/traces")).unwrap().flatten();
+    fs::copy(traces.map(|file| file.path()).min().unwrap(), tmp.path("t.jsonl.zst")).unwrap();
+
+    tmp.write("mine.toml", "about = 'Unrelated.'\nlimits.duration = '100ms'");
+    let path = add(&tmp, "t.jsonl.zst --expect pass");
+    assert!(!read(&tmp, &path).contains("Unrelated."));
+    check_guard(&tmp, &path);
+}
+
+#[test]
 fn case_is_untested_until_its_bug_has_been_measured() {
     let tmp = TestDir::empty("guard-rare");
     let run = "run s.toml --seed 3 --no-verify";

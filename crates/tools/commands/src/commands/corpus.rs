@@ -346,6 +346,7 @@ fn case_from_trace(
     let mut case =
         Case::from_run(title, expect, &plan.scenario, (plan.seed, &plan.faults), recorded);
     case.origin = Some(case::origin(&run));
+    case.origin_copy = case::copy_if_name_is_taken(&run, context);
     let report = case::list_other_failures(&mut case, &run.sut, report);
     case::drop_unused_known_failures(&mut case, &report);
     Ok((case, run.sut))

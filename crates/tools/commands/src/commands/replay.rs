@@ -199,7 +199,7 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
     let mut verified = None;
     if result.tally.not_reproduced > 0
         && result.tally.nondeterministic == 0
-        && let Some(case) = recorded.failure_case()
+        && let Some(case) = recorded.failure_case(context)
     {
         let others = verify_failure(&case, &sut, known_failures, args.guard, context);
         result.tally = others.tally;

@@ -218,6 +218,18 @@ pub(crate) fn origin(run: &PlannedRun) -> CaseOrigin {
     CaseOrigin::new(if is_file { &file } else { name }, &run.overrides)
 }
 
+/// Returns the scenario that a trace has recorded for `run`, if its name now leads to another one.
+/// That copy must then serve as the origin.
+pub(crate) fn copy_if_name_is_taken(run: &PlannedRun, context: &Context) -> Option<Scenario> {
+    let recorded = &run.plan.scenario;
+    if Budget::new(run, None).is_server {
+        return None;
+    }
+
+    let named = load_origin(&origin(run), context).ok()?;
+    (named.description != recorded.description).then(|| recorded.clone())
+}
+
 /// Returns `true` if the case requires its run to reach any coverage point or to test any
 /// check.
 pub(crate) fn has_requirements(case: &Case) -> bool {

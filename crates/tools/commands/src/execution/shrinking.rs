@@ -150,6 +150,7 @@ struct FailingRun {
     sut: Sut,
     plan: Plan,
     origin: Option<CaseOrigin>,
+    origin_copy: Option<Scenario>,
     /// The case that is being shrunk, if the run comes from one.
     source_case: Option<Case>,
 }
@@ -451,12 +452,15 @@ fn failure_of_case(source: &Path, context: &Context) -> Result<FailingRun, Comma
     let plan = run.sut.with_minimum_voters(&run.plan).into_owned();
     let title = case.title.clone();
     let origin = case.origin.clone();
-    Ok(FailingRun { title, signature, sut: run.sut, plan, origin, source_case: Some(case) })
+    let origin_copy = case.origin_copy.clone();
+    let source_case = Some(case);
+    Ok(FailingRun { title, signature, sut: run.sut, plan, origin, origin_copy, source_case })
 }
 
 fn failure_of_trace(source: &Path, context: &Context) -> Result<FailingRun, CommandError> {
     let RecordedRun { run, footer, .. } = traces::read(source, context)?.focus_on_first_violation();
     let origin = Some(case::origin(&run));
+    let origin_copy = case::copy_if_name_is_taken(&run, context);
     let PlannedRun { sut, plan, .. } = run;
     let Some(signature) = footer.signature else {
         return Err(CommandError::bad_input(format!(
@@ -466,7 +470,7 @@ fn failure_of_trace(source: &Path, context: &Context) -> Result<FailingRun, Comm
     };
 
     let title = Case::title_from(&footer.reason);
-    Ok(FailingRun { title, signature, sut, plan, origin, source_case: None })
+    Ok(FailingRun { title, signature, sut, plan, origin, origin_copy, source_case: None })
 }
 
 /// Converts an intermediate result of shrinking to a case. The case has not been rerun yet, so it
@@ -496,7 +500,7 @@ fn with_guards(mut case: Case, failure: &FailingRun) -> Case {
     // A case that was shrunk before has the better ones.
     let source = failure.source_case.as_ref();
     case.full_run = source.and_then(|source| source.full_run.clone()).or(Some(run.scenario));
-    case.origin_copy = source.and_then(|source| source.origin_copy.clone());
+    case.origin_copy.clone_from(&failure.origin_copy);
 
     // The case must remain small enough to be read back, even with a copy of its origin.
     if case.to_toml().len() > MAX_SCENARIO_BYTES / 10 * 9 {

@@ -62,7 +62,7 @@ impl RecordedRun {
     }
 
     /// Returns a case with the run's faults that expects its violations, if the run failed.
-    pub(crate) fn failure_case(&self) -> Option<Case> {
+    pub(crate) fn failure_case(&self, context: &Context) -> Option<Case> {
         // Expect the first violation, and allow the others that no known failure covers.
         let first = self.first_violation()?;
         let expect = Expectation::failure(first.signature.clone());
@@ -73,6 +73,7 @@ impl RecordedRun {
         let mut case =
             Case::from_run(title, expect, &plan.scenario, (plan.seed, &plan.faults), recorded);
         case.origin = Some(case::origin(&self.run));
+        case.origin_copy = case::copy_if_name_is_taken(&self.run, context);
 
         // If the failure is a known one, its entry would make it count as another bug.
         case.scenario.known_failures.retain(|entry| first.status.known_as() != Some(&entry.name));
