@@ -245,10 +245,10 @@ fn check_quoting(word: &str) -> Result<(), String> {
         ));
     }
 
-    let mut unquoted = word.split('"').step_by(2);
-    if unquoted.any(|text| text.contains('*')) {
+    let mut unquoted = value.split('"').step_by(2);
+    if value != word && unquoted.any(|text| text.contains('*')) {
         return Err(format!(
-            "invalid `*` in `{word}`: it only stands for any text in a quoted search, as in \
+            "invalid `*` in `{word}`: it only stands for any text in a search, as in \
              \"checksum*mismatch\""
         ));
     }
@@ -681,17 +681,18 @@ mod tests {
         for wrong in ["'bad page'", "-'bad'", "name:'x'", "“bad page”", r#"\"bad page\""#] {
             assert!(Query::parse(wrong).unwrap_err().message.contains("double quotes"), "{wrong}");
         }
-        for wrong in ["bad*page", "name:Msg*", "k:raft.*", "\"bad\"*"] {
+        for wrong in ["name:Msg*", "k:raft.*"] {
             assert!(Query::parse(wrong).unwrap_err().message.contains("`*`"), "{wrong}");
         }
     }
 
     #[test]
-    fn star_in_quoted_text_stands_for_any_text() {
+    fn star_in_text_stands_for_any_text() {
         let text = "can't read 'a': checksum 7 mismatch in (*fsm).Apply";
         let log =
             || EventKind::Log { node: 1, program: "".into(), text: text.into(), unusual: false };
-        for query in ["\"sum*mis\"", "\"sum.*mis\"", "\"(*fsm).apply\"", "can't \"'a'\""] {
+        for query in ["sum*mis", "\"sum*mis\"", "\"sum.*mis\"", "\"(*fsm).apply\"", "can't \"'a'\""]
+        {
             assert!(matches(query, log()), "{query}");
         }
         assert!(!matches("\"mismatch*checksum\"", log()));

@@ -27,8 +27,8 @@ function checkQuoting(word) {
   if (/^(['‘“„]|\\")/.test(key ? word.slice(key.length + 1) : word)) {
     throw new QueryError(`invalid quotes in \`${word}\`: put text in plain double quotes, as in "some text"`);
   }
-  if (word.replace(/"[^"]*"/g, '').includes('*')) {
-    throw new QueryError(`invalid \`*\` in \`${word}\`: it only stands for any text in a quoted search, as in "checksum*mismatch"`);
+  if (key && word.replace(/"[^"]*"/g, '').includes('*')) {
+    throw new QueryError(`invalid \`*\` in \`${word}\`: it only stands for any text in a search, as in "checksum*mismatch"`);
   }
 }
 
