@@ -65,6 +65,6 @@ pub(crate) fn exit_codes_help() -> String {
         text.push_str(&format!("  {code:>3}  {about}\n"));
     }
 
-    text + "\nEveryday commands, exit codes, result records, scenarios, cases and trace lines\n\
-            are stable. Text output may change. For the rest, see \"Stability\" in the book."
+    text + "\nDocumented commands keep working, and saved files keep opening. Text output may\n\
+            change. For the details, see \"Stability\" in the book."
 }
