@@ -44,7 +44,7 @@ fn pass_fits_6_lines_and_failure_fits_25() {
         ("run partitions --seed 1 --inject-bug no-fsync --set limits.duration=2s", 100, 25),
         ("run partitions --seed 3 --inject-bug read-local --set limits.duration=3s", 100, 25),
         // A sweep grows with its signatures, of which this one has four.
-        ("sweep crashes --seeds 0..3 --inject-bug no-fsync --set limits.duration=1s", 100, 40),
+        ("sweep crashes --seeds 0..3 --inject-bug no-fsync --set limits.duration=1s", 100, 44),
     ] {
         let count =
             |result: &CompletedProcess| (result.stderr.clone() + &result.stdout).lines().count();

@@ -525,8 +525,8 @@ fn passing_sweep_says_what_it_has_done_and_only_names_its_routine_notes() {
     let line = "sweep swarm --seeds 0..60 --no-require-coverage";
     let output = run(&tmp, line).stdout;
     let verbose = run(&tmp, &format!("{line} -v")).stdout;
-    assert!(output.contains("contents untested") && !output.contains("replicas agree"), "{output}");
-    assert!(verbose.contains("(no other replica runs its release)"), "{verbose}");
+    assert!(output.contains("join untested") && !output.contains("new member"), "{output}");
+    assert!(verbose.contains("(a member is lost)"), "{verbose}");
 
     let one = run(&tmp, "run steady --seed 1").stdout;
     let operations = one.split_whitespace().nth(1).unwrap();

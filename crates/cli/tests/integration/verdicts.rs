@@ -44,7 +44,7 @@ const ROWS: [Row; 10] = {
         ),
         ("A run has only known or expected violations", |tally| tally.tolerated = 1, Fail, Pass),
         (
-            "A requirement is unmet, such as a coverage point",
+            "A requirement is unmet, such as a coverage point or enough seeds for a case",
             |tally| tally.unmet = 1,
             Untested,
             Untested,
