@@ -108,7 +108,9 @@ pub(super) fn read_log(
 fn message(entry: &str) -> Option<&str> {
     let mut message = LOGGERS.iter().find_map(|logger| {
         let (_, after) = entry.split_once(logger)?;
-        [": ", " - ", " "].into_iter().find_map(|separator| after.strip_prefix(separator))
+        let is_separator = |c: char| c.is_whitespace() || c == '-';
+        let message = after.strip_prefix(':').unwrap_or(after).trim_start_matches(is_separator);
+        (message.len() < after.len()).then_some(message)
     })?;
 
     // Some forks of Jepsen start each operation with a number in brackets.

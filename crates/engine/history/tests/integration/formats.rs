@@ -317,6 +317,15 @@ fn operation_after_stray_output_is_read_or_rejected() {
 }
 
 #[test]
+fn any_space_may_follow_the_name_of_the_logger() {
+    for separator in [":\t", ":\u{a0}", ":", "\t", " -\t"] {
+        let entry = "2024-05-01 12:00:00,000{GMT}\tINFO\t[jepsen worker 3] jepsen.util";
+        let log = format!("{entry}: 0\t:invoke\t:read\tnil\n{entry}{separator}0\t:ok\t:read\t1\n");
+        assert_eq!(outcomes(&parse_history(&log)), ["get 1"], "{log}");
+    }
+}
+
+#[test]
 fn jepsen_log_may_contain_bytes_of_another_encoding() {
     let entry = b"INFO [2026-03-14 10:50:14,100] jepsen worker 0 - jepsen.util 0\t";
     let write = |value: &[u8]| {
