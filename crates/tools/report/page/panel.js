@@ -88,7 +88,8 @@ const HEADING_LENGTH_MAX = 150;
 function splitSentence(text) {
   const outsideParentheses = text.replace(/\([^()]*\)/g, part => ' '.repeat(part.length));
   const at = text.length > HEADING_LENGTH_MAX ? outsideParentheses.indexOf(': ', 40) + 1 : 0;
-  return at ? [text.slice(0, at), text.slice(at)] : [text, ''];
+  const isWorthSplitting = at > 0 && text.length - at > 20;
+  return isWorthSplitting ? [text.slice(0, at), text.slice(at)] : [text, ''];
 }
 
 /** Creates a paragraph in which text between backticks is set as code. */
