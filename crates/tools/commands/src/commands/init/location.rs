@@ -21,10 +21,7 @@ impl Location {
     /// Locates the project in `root`, which need not exist yet.
     pub(super) fn of(root: &Path, has_url: bool) -> Location {
         let directory = path_in_repository(root).unwrap_or_default();
-
-        // Any other character would need quotes, which differ from place to place in a workflow.
-        let is_plain = |c: char| c.is_ascii_alphanumeric() || "._-/".contains(c);
-        let is_moved = has_url && !directory.is_empty() && directory.chars().all(is_plain);
+        let is_moved = has_url && !directory.is_empty() && is_plain(&directory);
         Location { directory, is_moved }
     }
 
@@ -55,12 +52,20 @@ impl Location {
         if !self.directory.is_empty() && project.has(WORKFLOW) {
             let advice = match self.is_moved {
                 true => "move any changes of yours to the one there, and delete it",
+                false if !is_plain(&self.directory) => {
+                    "to get one there, use a directory with only ASCII letters, digits and `._-`"
+                }
                 false => "run this again with `--squall GIT_URL` to get one there",
             };
             let problem = format!("GitHub ignores {WORKFLOW} below the root of the repository");
             project.report_text("note", &format!("{problem}; {advice}"));
         }
     }
+}
+
+/// Returns whether a path needs no quotes, which differ from place to place in a workflow.
+fn is_plain(path: &str) -> bool {
+    path.chars().all(|c| c.is_ascii_alphanumeric() || "._-/".contains(c))
 }
 
 /// Returns the path of `directory` in its repository, unless it has none or is ignored there.
