@@ -21,6 +21,7 @@
 //! | `t:1.2s..1.5s`, `t:>1s` | events in this time range |
 //! | `word`, `"some text"` | events whose [text form](crate::text::format_event_line) contains the text, ignoring case |
 //! | `"checksum*mismatch"` | the same, with any text in place of the `*` |
+//! | `wording:"entry*is lost"` | violations whose message has exactly this [constant text](Wording) |
 //!
 //! A system's log records have the kind `k:log`, and also match `node:`, `seq:`, `t:` and text. So do
 //! the lines of a server, which are events and can therefore trigger faults.
@@ -40,6 +41,7 @@ use squall_system::{EntryKind, MessageKind, MessageName, Named, RaftEvent, RaftT
 use crate::codec::{KindName, KindTable};
 use crate::event::{Event, EventKind};
 use crate::quantity::parse_duration;
+use crate::signature::Wording;
 use crate::subject::{FaultId, MessageId};
 use crate::text::{format_event_line, format_log_line};
 
@@ -88,6 +90,7 @@ enum Predicate {
     Entry(EntryKind),
     Number(Number, Range),
     Text(TextPattern),
+    Wording(String),
 }
 
 /// Lowercase pieces of text that a line must contain in this order.
@@ -239,7 +242,8 @@ fn check_quoting(word: &str) -> Result<(), String> {
         Some((key, value)) if KEYS.contains(&key) => value,
         _ => word,
     };
-    if value.starts_with(['\'', '‘', '“', '„']) || value.starts_with("\\\"") {
+    if value.starts_with(['\'', '`', '‘', '“', '„', '«', '»', '「']) || value.starts_with("\\\"")
+    {
         return Err(format!(
             "invalid quotes in `{word}`: put text in plain double quotes, as in \"some text\""
         ));
@@ -324,6 +328,7 @@ fn parse_predicate(word: &str) -> Result<Predicate, String> {
         "name" => MessageName::new(&value.replace('"', ""))
             .map(|_| Predicate::Name(value.replace('"', "")))
             .ok_or(expected("a name, as in `name:MsgAppend`")),
+        "wording" => Ok(Predicate::Wording(value.replace('"', ""))),
         "role" => parse_name("role", value).map(Predicate::Role),
         "entry" => parse_name("kind of entry", value).map(Predicate::Entry),
         "term" | "index" | "seq" => {
@@ -352,9 +357,9 @@ fn parse_predicate(word: &str) -> Result<Predicate, String> {
 /// The pseudo event kind that selects log records in a filter, as in `k:log`.
 const LOG_KIND: &str = "log";
 
-const KEYS: [&str; 16] = [
+const KEYS: [&str; 17] = [
     "node", "from", "to", "client", "op", "msg", "fault", "k", "type", "name", "role", "entry",
-    "term", "index", "seq", "t",
+    "term", "index", "seq", "t", "wording",
 ];
 
 fn parse_name<T: Named>(what: &str, word: &str) -> Result<T, String> {
@@ -444,6 +449,9 @@ impl Predicate {
             }
             Predicate::Number(Number::Index, range) => range.contains(about().index),
             Predicate::Text(text) => text.is_in(&format_event_line(event)),
+            Predicate::Wording(wanted) => kind
+                .violation()
+                .is_some_and(|found| Wording::of(&found.message).joined() == *wanted),
         }
     }
 }
@@ -678,7 +686,15 @@ mod tests {
 
     #[test]
     fn quotes_of_other_languages_are_rejected() {
-        for wrong in ["'bad page'", "-'bad'", "name:'x'", "“bad page”", r#"\"bad page\""#] {
+        for wrong in [
+            "'bad page'",
+            "-'bad'",
+            "name:'x'",
+            "“bad page”",
+            "`bad page`",
+            "«bad»",
+            r#"\"bad page\""#,
+        ] {
             assert!(Query::parse(wrong).unwrap_err().message.contains("double quotes"), "{wrong}");
         }
         for wrong in ["name:Msg*", "k:raft.*"] {

@@ -24,7 +24,7 @@ function parseQuery(run, text) {
 /** Rejects a condition that is quoted as in another language, which would match nothing. */
 function checkQuoting(word) {
   const key = QUERY_KEYS.find((key) => word.startsWith(`${key}:`));
-  if (/^(['‘“„]|\\")/.test(key ? word.slice(key.length + 1) : word)) {
+  if (/^(['`‘“„«»「]|\\")/.test(key ? word.slice(key.length + 1) : word)) {
     throw new QueryError(`invalid quotes in \`${word}\`: put text in plain double quotes, as in "some text"`);
   }
   if (key && word.replace(/"[^"]*"/g, '').includes('*')) {
@@ -104,6 +104,7 @@ function parseTerm(run, word) {
     known('kind of entry', entries);
     return event(({ entry }) => entry === value);
   }
+  if (key === 'wording') throw new QueryError(`a report has no \`wording:\`; search for ${value} instead`);
   const read = key === 't' ? parseTime : parseNumber;
   const number = { __proto__: null, seq: (event) => event.seq, t: (event) => event.t, term: (event) => termNumber(event.term),
     index: logIndexOf }[key];

@@ -22,7 +22,7 @@ const DATE_WORDS: [&str; 19] = [
 /// let wording = Wording::of("n2 cannot apply entry 17: term 3 > 2");
 /// assert_eq!(wording, Wording::of("n1 cannot apply entry 9: term 12 > 4"));
 /// assert_ne!(wording, Wording::of("n1 cannot apply entry 9: term 4 < 12"));
-/// assert_eq!(wording.to_filter(), r#"k:check.violation "cannot apply entry*term*>""#);
+/// assert_eq!(wording.to_filter(), r#"wording:"cannot apply entry*term*>""#);
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Wording(Vec<String>);
@@ -59,7 +59,13 @@ impl Wording {
     /// Returns the event filter that selects the violations whose message has this text.
     #[must_use]
     pub fn to_filter(&self) -> String {
-        format!("k:check.violation \"{}\"", self.0.join("*"))
+        format!("wording:\"{}\"", self.joined())
+    }
+
+    /// Returns the text with a `*` for each variable part. Users' known failures contain this, so it
+    /// must stay the same for a message.
+    pub(crate) fn joined(&self) -> String {
+        self.0.join("*")
     }
 }
 
@@ -100,6 +106,9 @@ mod tests {
         for (first, second, is_same) in [
             ("applied <= commit", "applied != commit", false),
             ("applied < commit", "applied <= commit", false),
+            ("len(log) > 0", "len(log) >= 0", false),
+            ("a * b < c", "a + b < c", false),
+            ("cannot apply", "cannot apply because the log is corrupt", false),
             ("entry 7 has expired", "entry 7 is missing", false),
             ("日志12损坏", "快照12损坏", false),
             ("日志12损坏", "日志7损坏", true),
