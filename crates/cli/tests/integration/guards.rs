@@ -77,11 +77,11 @@ fn case_keeps_the_scenario_and_the_rate_of_its_sweep() {
 
     // One event allows one other seed, so only the sweep can have seen enough failures.
     let latest = add(&tmp, "latest --expect pass --max-events 1 --dir latest");
-    assert!(read(&tmp, &latest).contains("seeds = 60 }"));
+    assert!(read(&tmp, &latest).contains("seeds = 59 }"));
     let path = add(&tmp, &format!("{} --max-events 1", printed_addition(&output)));
     let text = read(&tmp, &path);
     assert!(
-        text.contains("of = \"origin\", seeds = 60 }") && text.contains("[origin-copy]"),
+        text.contains("of = \"origin\", seeds = 59 }") && text.contains("[origin-copy]"),
         "{text}"
     );
     check_guard(&tmp, &path);
@@ -92,12 +92,29 @@ fn other_scenario_with_the_same_name_is_not_the_origin_of_a_trace() {
     let tmp = TestDir::empty("guard-namesake");
     tmp.write("mine.toml", unreliable_scenario());
     expect(&tmp, 100, "sweep ./mine.toml --seeds 0..40 --out swept");
-    let traces = fs::read_dir(tmp.path("swept/traces")).unwrap().flatten();
-    fs::copy(traces.map(|file| file.path()).min().unwrap(), tmp.path("t.jsonl.zst")).unwrap();
+    let files = fs::read_dir(tmp.path("swept/traces")).unwrap().flatten().map(|file| file.path());
+    let traces = files.filter(|path| path.extension().is_some_and(|end| end == "zst"));
+    fs::copy(traces.min().unwrap(), tmp.path("t.jsonl.zst")).unwrap();
 
     tmp.write("mine.toml", "about = 'Unrelated.'\nlimits.duration = '100ms'");
     let path = add(&tmp, "t.jsonl.zst --expect pass");
     assert!(!read(&tmp, &path).contains("Unrelated."));
+    check_guard(&tmp, &path);
+}
+
+#[test]
+fn fix_may_change_the_faults_after_the_violation_but_not_add_an_exemption() {
+    let tmp = TestDir::empty("guard-later-faults");
+    expect(&tmp, 100, "run disk-storm --inject-bug blank-disk-accepted --seed 558676 --no-verify");
+    let path = add(&tmp, "latest --expect pass");
+    let with_bug = read(&tmp, &path);
+
+    // The fixed node refuses to start, which might also hide the bug. So the user has to confirm it.
+    replace_line(&tmp, &path, "inject-bug", "");
+    let output = words(&tmp, 6, "corpus verify --max-events 200k");
+    assert!(output.contains("`damaged-exit` applied (if the fix") && !output.contains("raise"));
+
+    tmp.write(&path, with_bug.replace("exemptions = [", "exemptions = ['damaged-exit', "));
     check_guard(&tmp, &path);
 }
 

@@ -173,11 +173,12 @@ impl Simulation {
 
         // Explain the run that has failed or was inconclusive, or else name the next step.
         let has_too_few_seeds = result.has_too_few_seeds;
+        let needs_more_seeds = has_too_few_seeds && !result.is_disarmed;
         let sweep = result.sweep_command(self.sut.command().unwrap_or("squall"));
         let report = result
             .failed
             .map_or(saved, |failed| SimulationReport::from_parts(failed.run, failed.report));
-        if has_too_few_seeds {
+        if needs_more_seeds {
             text += &format!("  to run more seeds, set {MAX_EVENTS_VARIABLE}");
         } else if is_as_declared(&Tally::of(report.verdict())) {
             text.extend(sweep.map(|command| format!("  sweep      {command}")));

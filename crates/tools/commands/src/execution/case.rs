@@ -122,6 +122,7 @@ pub(crate) fn describe_untested(case: &Case, result: &CaseResult) -> String {
     }
 
     let remedy = match &case.failure_rate {
+        _ if result.is_disarmed => "the case no longer runs as it did",
         Some(rate) if rate.failed > 0 => "raise --max-events",
         _ => "put the bug back, and `corpus add` the case with a larger --max-events",
     };

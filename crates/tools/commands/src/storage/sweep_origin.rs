@@ -36,7 +36,7 @@ pub(crate) fn results_directory(file: &Path) -> Option<&Path> {
     directory.join(sweep_store::MANIFEST_FILE).is_file().then_some(directory)
 }
 
-/// Returns the scenario that a sweep has run, and how many of its seeds had the bug of `case`.
+/// Returns the scenario that a sweep has run, and how many of its other seeds had the bug of `case`.
 /// Returns `None` unless `trace`, which the case was made from, is among the results of a sweep.
 pub(crate) fn swept_origin(trace: &Path, case: &Case) -> Option<(Scenario, Sample)> {
     let source = source_of(trace);
@@ -62,7 +62,10 @@ pub(crate) fn swept_origin(trace: &Path, case: &Case) -> Option<(Scenario, Sampl
 
     let totals = summary.scenarios.iter().find(|scenario| scenario.name == *name)?;
     let events = totals.counters.get("events")?.sum;
-    let sample = Sample { failed: failed.len() as u64, seeds: totals.run, events };
+
+    // The saved seed was chosen because it has failed, so it says nothing about the rate.
+    let saved = u64::from(failed.remove(&case.seed));
+    let sample = Sample { failed: failed.len() as u64, seeds: totals.run - saved, events };
     let scenario = manifest.scenarios.iter().find(|scenario| scenario.name == *name)?;
     Some((scenario.parse().ok()?, sample))
 }

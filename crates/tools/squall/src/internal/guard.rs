@@ -241,9 +241,20 @@ impl Candidate {
     /// Notes the conditions of a run, so that a later pass can be compared with them.
     fn observe(&mut self, case: &Case, run: &PlannedRun, report: &RunReport) {
         self.exemptions.extend(report.exemptions().into_keys());
-        if has_bug(case, report) {
-            let actions = actions(run, report);
-            self.actions = Some(self.actions.map_or(actions, |fewest| fewest.min(actions)));
+        if !has_bug(case, report) {
+            return;
+        }
+        let is_first = self.actions.is_none();
+        let actions = actions(run, report);
+        self.actions = Some(self.actions.map_or(actions, |fewest| fewest.min(actions)));
+
+        // The bug doesn't need what comes after its violation, and a fix often changes that part.
+        let limits = &run.plan.scenario.limits;
+        if is_first && !limits.stop_on_violation && self.guard.kind != GuardKind::Origin {
+            let mut stopping = run.clone();
+            stopping.plan.scenario.limits.stop_on_violation = true;
+            let report = stopping.run_to_verdict();
+            self.observe(case, &stopping, &report);
         }
     }
 

@@ -36,6 +36,8 @@ pub struct CaseResult {
     pub answer: Option<String>,
     /// Whether the seeds were too few to expect the bug in even one of them.
     pub has_too_few_seeds: bool,
+    /// Whether that is because the guard's seeds no longer run as recorded.
+    pub is_disarmed: bool,
     /// Sentences that say which other seeds have run, and what they show.
     pub notes: Vec<String>,
 }
@@ -59,6 +61,7 @@ impl CaseResult {
             origin: None,
             answer: None,
             has_too_few_seeds: false,
+            is_disarmed: false,
             notes: Vec::new(),
         }
     }
@@ -180,6 +183,10 @@ impl CaseResult {
         self.tally.unmet = u64::from(self.has_too_few_seeds);
         self.tally.not_reproduced = u64::from(must_fail && !self.has_too_few_seeds);
         self.notes.push(search.describe());
+        if let Some(deviation) = search.deviation.filter(|_| self.has_too_few_seeds) {
+            self.is_disarmed = search.measured_passes == 0;
+            self.notes.push(format!("a seed of its guard doesn't count, because {deviation}"));
+        }
     }
 
     /// Names the known failures of the saved seed, because they may be other symptoms of the bug.
@@ -271,6 +278,8 @@ struct Search<'a> {
     passed: u64,
     /// The part of `passed` that comes from the guard with the measured rate.
     measured_passes: u64,
+    /// The reason why the first seed that has passed otherwise than recorded doesn't count.
+    deviation: Option<String>,
     /// A phrase for the passes of each guard, such as "12 seeds of the full run".
     phrases: Vec<String>,
     /// A seed with the case's bug, and if possible without any other.
@@ -291,6 +300,7 @@ impl<'a> Search<'a> {
             spent: 0,
             passed: 0,
             measured_passes: 0,
+            deviation: None,
             phrases: Vec::new(),
             with_bug: None,
             different: None,
@@ -377,7 +387,11 @@ impl<'a> Search<'a> {
             let is_new = report.verdict.has_new_violation();
             let has_bug = has_bug(self.case, &report);
             if !is_new && !has_bug {
-                passed += u64::from(deviation(self.case, guard.kind, &run, &report).is_none());
+                let deviation = deviation(self.case, guard.kind, &run, &report);
+                passed += u64::from(deviation.is_none());
+                if self.case.failure_rate.as_ref().is_some_and(|rate| rate.guard() == guard.kind) {
+                    self.deviation = self.deviation.take().or(deviation);
+                }
                 continue;
             }
 
@@ -526,9 +540,14 @@ fn deviation(
 
     // A task may have failed because of the bug, so the measured runs don't justify that exemption.
     for exemption in report.exemptions().into_keys() {
-        let is_new = rate.is_some_and(|rate| !rate.exemptions.contains(&exemption));
-        if is_new || exemption == Exemption::FailedTask {
-            return Some(format!("the exemption `{}` applied", exemption.name()));
+        let applied = format!("the exemption `{}` applied", exemption.name());
+        if exemption == Exemption::FailedTask {
+            return Some(applied);
+        }
+        if rate.is_some_and(|rate| !rate.exemptions.contains(&exemption)) {
+            return Some(
+                applied + " (if the fix intends that, add it to `failure-rate.exemptions`)",
+            );
         }
     }
 
