@@ -150,6 +150,8 @@ fn cases_keep_their_seed_faults_and_expectation() {
         assert_eq!(*expected, case.scenario.expect.signatures[0].to_string());
         assert_eq!(stored["expect"]["verdict"] == "fail", case.scenario.expect.must_fail);
         assert_eq!(stored["title"], case.title);
+        let failed = case.failure_rate.as_ref().map(|rate| rate.failed);
+        assert_eq!(stored["failure-rate"]["failed"].as_u64(), failed);
 
         let plan = run(&tmp, "run library.case.toml --dry-run --format json", &[0]).json();
         assert_eq!(plan["seed"], stored["seed"]);
