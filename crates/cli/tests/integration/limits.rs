@@ -1,6 +1,6 @@
 //! Tests that input just beyond each limit in the book's page on limits is refused.
 
-use std::fs::File;
+use std::fs::{self, File};
 
 use crate::test_dir::TestDir;
 
@@ -30,6 +30,17 @@ fn file_that_is_one_byte_too_large_is_refused() {
         File::create(tmp.path(file)).unwrap().set_len(mebibytes * MIB + 1).unwrap();
         assert_refused(&tmp, line, &format!("too large: the limit is {mebibytes} MiB"));
     }
+}
+
+#[test]
+fn overlong_line_in_a_log_does_not_hide_the_results_after_it() {
+    let tmp = TestDir::empty("log-limit");
+    tmp.run(&["sweep", "steady", "--seeds=0..1", "--out=swept", "--no-require-coverage"]);
+    let results = fs::read_to_string(tmp.path("swept/chunk-000000.jsonl")).unwrap();
+    tmp.write("job.log", format!("{{{}\n{results}", "x".repeat(64 * MIB as usize)));
+
+    let merged = tmp.run(&["sweep", "merge", "job.log", "--manifest=swept/manifest.json"]);
+    assert!(merged.code == 0 && merged.stdout.contains("1 passed"), "{merged:?}");
 }
 
 #[test]
