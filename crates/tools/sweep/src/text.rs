@@ -117,7 +117,7 @@ pub fn render_summary(summary: &SweepSummary, label: &str, is_verbose: bool) -> 
     text + &format!("{label}  {}\n", wrap_text(&format_totals(summary), TEXT_COLUMN, TEXT_COLUMN))
 }
 
-/// Formats the notes that say what a pass is worth. Unless `is_verbose` is set, those that nearly every
+/// Formats the notes about gaps in the testing. Unless `is_verbose` is set, those that nearly every
 /// sweep has are only named, together. After a failure, the others are limited to a few lines too,
 /// because they would bury the problems.
 fn format_notes(summary: &SweepSummary, is_verbose: bool, has_failed: bool) -> String {

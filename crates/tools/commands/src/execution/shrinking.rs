@@ -312,7 +312,7 @@ pub(crate) fn shrink_and_save(
 }
 
 /// Returns the directory for the report and the other failures of a `case` that is saved at `path`.
-/// Nobody has asked for those files, so they must not end up among the user's sources.
+/// Unrequested files must stay out of the user's sources.
 fn extras_directory(path: &Path, case: &Case) -> PathBuf {
     let is_own = path.components().any(|part| part.as_os_str() == ".squall")
         || results_directory(path).is_some();

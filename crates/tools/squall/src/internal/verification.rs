@@ -38,7 +38,7 @@ pub struct CaseResult {
     pub has_too_few_seeds: bool,
     /// Whether that is because the guard's seeds no longer run as recorded.
     pub is_disarmed: bool,
-    /// Sentences that say which other seeds have run, and what they show.
+    /// Sentences about the other seeds and their results.
     pub notes: Vec<String>,
 }
 
@@ -327,7 +327,7 @@ impl<'a> Search<'a> {
             }
         }
 
-        // Nothing says how many seeds the other guards need, so each gets a share of the budget. The
+        // The other guards have no measured failure rate, so each gets a share of the budget. The
         // origin gets most, because only it is known to have found the bug with a fresh seed.
         for kind in GuardKind::ALL.into_iter().filter(|kind| Some(*kind) != measured) {
             if self.with_bug.is_some() || self.spent >= self.budget.events && self.passed > 0 {
@@ -423,7 +423,7 @@ impl<'a> Search<'a> {
         Some(tenths / u128::from(rate.seeds))
     }
 
-    /// Says which seeds have passed, and what that is worth.
+    /// Describes the passing seeds, and the number of failures that the bug would have caused.
     fn describe(&self) -> String {
         let seeds = match &self.phrases[..] {
             [] => "the saved seed".to_owned(),
