@@ -128,6 +128,8 @@ impl ActiveFault {
 pub struct Disk {
     options: DiskOptions,
     model: CrashModel,
+    /// The files and directories that a power failure leaves intact. Each pattern ends with `/`.
+    spared: Vec<PathPrefix>,
     now: Nanos,
     /// The number of operations that have been executed.
     sequence: u64,
@@ -193,6 +195,7 @@ impl Disk {
         Disk {
             options,
             model: CrashModel::Minimal,
+            spared: Vec::new(),
             now: 0,
             sequence: 0,
             next_write_back: 0,
@@ -221,6 +224,14 @@ impl Disk {
     #[must_use]
     pub fn with_crash_model(self, model: CrashModel) -> Self {
         Disk { model, ..self }
+    }
+
+    /// Makes power failures leave the files and directories that match one of the `patterns` intact,
+    /// with their names. A pattern must match a whole path, and `*` stands for any text.
+    #[must_use]
+    pub fn with_spared_files(self, patterns: &[&str]) -> Self {
+        let spared = patterns.iter().map(|pattern| PathPrefix::new(&format!("{pattern}/")));
+        Disk { spared: spared.collect(), ..self }
     }
 
     /// Samples the duration of a file operation, in nanoseconds. Call this exactly once per
@@ -309,6 +320,10 @@ impl Disk {
         self.discard_lookahead();
         if self.model != CrashModel::Minimal {
             self.write_back_expired();
+        }
+
+        if !self.spared.is_empty() {
+            self.spare_files();
         }
 
         // Names come first, because in a journal, the first lost record freezes the files' lengths.

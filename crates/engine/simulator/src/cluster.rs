@@ -56,9 +56,12 @@ impl Cluster {
         operator: Option<Box<dyn Operator<Message>>>,
     ) -> Self {
         let model = world.effective_plan.contract.crash_model;
+        let unsynced_files = world.effective_plan.contract.server.unsynced_files;
         let mut nodes = Vec::with_capacity(world.nodes() as usize);
         for id in 1..=world.nodes() {
-            let disk = Disk::new(world.scenario().disk, id, &world.rng).with_crash_model(model);
+            let disk = Disk::new(world.scenario().disk, id, &world.rng)
+                .with_crash_model(model)
+                .with_spared_files(unsynced_files);
             nodes.push(SimNode::new(id, &*program, disk, world.bounds()));
         }
         Cluster { program, nodes, operator }

@@ -79,6 +79,8 @@ pub(crate) struct Description {
     pub(crate) allows_damage: bool,
     pub(crate) restart_after_disk_error: bool,
     pub(crate) skips_sync: bool,
+    /// The patterns of the files that a power failure leaves intact.
+    pub(crate) unsynced_files: &'static [&'static str],
     pub(crate) spin_loops: Vec<String>,
     pub(crate) expected_exits: ExpectedExits,
     pub(crate) log: LogPatterns,

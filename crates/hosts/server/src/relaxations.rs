@@ -44,6 +44,8 @@ squall_system::named! {
         RestartAfterDiskError = "restart-after-disk-error",
         /// A node may report its log and its vote as durable without a sync.
         SkipsSync = "skips-sync",
+        /// A power failure leaves the listed files intact.
+        UnsyncedFiles = "unsynced-files",
     }
 }
 
@@ -146,6 +148,10 @@ impl Server {
             }
             RelaxingKey::DamageFaults => {
                 (!description.allows_damage).then(|| format!("`{name} = false`"))
+            }
+            RelaxingKey::UnsyncedFiles => {
+                let patterns = description.unsynced_files;
+                (!patterns.is_empty()).then(|| format!("`{name} = {patterns:?}`"))
             }
             RelaxingKey::SingleNode => key.format_if(description.is_single_node),
             RelaxingKey::SkipsSync => key.format_if(description.skips_sync),

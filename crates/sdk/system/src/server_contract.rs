@@ -23,6 +23,9 @@ pub struct ServerContract {
     /// Whether nodes read their files through a page cache. Bit rot then only counts from the moment
     /// at which a restarted node reads the damaged bytes.
     pub has_page_cache: bool,
+    /// The patterns of the files and directories that a power failure leaves intact, because the server
+    /// doesn't sync them by design.
+    pub unsynced_files: &'static [&'static str],
     /// Whether the cluster adds the nodes that it discovers, without being asked. It may then also
     /// undo a removal.
     pub auto_join: bool,
@@ -49,6 +52,7 @@ impl ServerContract {
         is_expensive: false,
         is_black_box: false,
         has_page_cache: false,
+        unsynced_files: &[],
         auto_join: false,
         replace: None,
         digest: false,

@@ -100,6 +100,18 @@ impl Disk {
         true
     }
 
+    /// Makes the spared files survive the power failure that is about to happen. A sync would also
+    /// commit the journal, and so hide the missing syncs of other files.
+    pub(super) fn spare_files(&mut self) {
+        let is_spared = |path: &str| {
+            let path = format!("{path}/");
+            self.spared.iter().any(|pattern| pattern.matches(&path))
+        };
+        for id in self.names.spare(is_spared) {
+            self.inode_mut(id).discard_undo_log();
+        }
+    }
+
     /// Makes the oldest changes to names durable.
     fn commit(&mut self, is_due: impl Fn(&Stamp) -> bool) {
         let settled = self.names.commit(is_due);

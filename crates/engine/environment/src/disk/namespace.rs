@@ -71,6 +71,8 @@ struct NameChange {
     stamp: Stamp,
     /// Whether an interrupted sync persisted this change while leaving other changes pending.
     durable: bool,
+    /// Whether the change survives the imminent power failure, whatever happens to the earlier ones.
+    is_spared: bool,
     /// Whether a faulty sync reported the change as durable without writing it.
     reported_durable: bool,
     target: Target,
@@ -230,6 +232,7 @@ impl Namespace {
         self.dirty.push(NameChange {
             stamp,
             durable: false,
+            is_spared: false,
             reported_durable: false,
             target,
             from,
@@ -332,6 +335,28 @@ impl Namespace {
         }
     }
 
+    /// Lets the changes to the paths that satisfy `is_spared` survive a power failure, along with the names of the
+    /// directories above them. Returns the files that have such a path.
+    pub(super) fn spare(&mut self, is_spared: impl Fn(&str) -> bool) -> Vec<InodeId> {
+        let mut files = Vec::new();
+        let mut targets = BTreeSet::new();
+        for (path, target) in self.walk().into_iter().filter(|(path, _)| is_spared(path)) {
+            if let Target::File(id) = target {
+                files.push(id);
+            }
+            let parents = path.match_indices('/').filter_map(|(end, _)| self.find(&path[..end]));
+            targets.extend(parents.chain([target]));
+        }
+
+        // A file that has been removed or replaced has no path any more, but its changes still do.
+        for change in &mut self.dirty {
+            let last_name = change.slots().last();
+            change.is_spared = targets.contains(&change.target)
+                || last_name.is_some_and(|slot| is_spared(&slot.path));
+        }
+        files
+    }
+
     /// Simulates a sync of a directory that reports success but does nothing: flags the changes as
     /// acknowledged without making them durable.
     pub(super) fn pretend_sync(&mut self, id: DirectoryId) {
@@ -366,14 +391,14 @@ impl Namespace {
         let mut has_lost_barrier = false;
         for (index, change) in changes.iter().enumerate() {
             let survives = match prefix {
-                Some(prefix) => index < prefix,
+                Some(prefix) => index < prefix || change.is_spared,
                 None => {
                     // Directory entries are atomic, so a torn change counts as lost.
                     let is_stored =
                         change.durable || randomness[index].survival(options) == Survival::Whole;
                     let is_blocked =
                         has_lost_barrier || change.is_barrier() && first_lost.is_some();
-                    is_stored && !is_blocked
+                    is_stored && !is_blocked || change.is_spared
                 }
             };
 

@@ -220,6 +220,10 @@ pub(super) struct DescriptionFile {
     /// `spec/sync-skipped`. Anything that it then loses in a power failure still fails the run.
     #[serde(default)]
     pub(super) skips_sync: bool,
+    /// The files and directories that the server doesn't sync by design, relative to its data
+    /// directory. `*` stands for any text. A power failure leaves them intact, and still tests all others.
+    #[serde(default)]
+    pub(super) unsynced_files: Vec<Text>,
     /// The loops without system calls during which other threads must run, as an error has named them.
     #[serde(default)]
     pub(super) spin_loops: Vec<String>,
@@ -280,7 +284,8 @@ pub(super) struct DescriptionFile {
     #[serde(default)]
     pub(super) tasks: BTreeMap<String, ActionTable>,
     /// Returns a summary of one replica's state, on which all members must agree in the end: the
-    /// text that `ok` captures as {digest}, or the last line of a program's output.
+    /// text that `ok` captures as {digest}, or the last line of a program's output. The form
+    /// `{"state": TABLES}` is compared by table, row and field.
     pub(super) digest: Option<ActionTable>,
     /// Runs once during the faults, which last for {seconds} more seconds, and must succeed.
     pub(super) workload: Option<ActionTable>,

@@ -193,6 +193,7 @@ impl Reader {
             allows_damage: file.faults.damage.unwrap_or(true),
             restart_after_disk_error: file.restart_after_disk_error,
             skips_sync: file.skips_sync,
+            unsynced_files: self.unsynced_files(file),
             spin_loops: file.spin_loops.clone(),
             expected_exits: self.expected_exits(file),
             log: self.log(file),
@@ -569,6 +570,22 @@ impl Reader {
             has_path,
             arguments: arguments.collect(),
         }
+    }
+
+    /// Validates `unsynced-files`. A contract needs the patterns for the rest of the process, so they
+    /// are leaked.
+    fn unsynced_files(&mut self, file: &DescriptionFile) -> &'static [&'static str] {
+        let mut patterns = Vec::new();
+        for Text(text) in &file.unsynced_files {
+            let pattern = text.get_ref().trim_end_matches('/');
+            if pattern.split('/').any(|name| ["", ".", ".."].contains(&name)) {
+                let label =
+                    "expected a path relative to the data directory, such as `uploads/*.part`";
+                self.error("S017", text.span(), format!("invalid path `{pattern}`"), label);
+            }
+            patterns.push(&*pattern.to_owned().leak());
+        }
+        patterns.leak()
     }
 
     fn raft_events(&mut self, file: &DescriptionFile) -> DeclaredEvents {

@@ -14,6 +14,7 @@ fn examples(key: RelaxingKey) -> (&'static str, &'static str) {
         RelaxingKey::SingleNode => ("single-node = true", "single-node = false"),
         RelaxingKey::Volatile => ("volatile = true", "volatile = false"),
         RelaxingKey::SkipsSync => ("skips-sync = true", "skips-sync = false"),
+        RelaxingKey::UnsyncedFiles => ("unsynced-files = ['uploads']", "unsynced-files = []"),
         RelaxingKey::MaxValueBytes => ("max-value-bytes = 100", ""),
         RelaxingKey::FirstStartFaults => {
             ("faults.first-start = false", "faults.first-start = true")

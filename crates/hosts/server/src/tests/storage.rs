@@ -49,6 +49,31 @@ fn directories_links_and_holes_survive() {
 }
 
 #[test]
+fn unsynced_files_survive_without_making_any_other_durable() {
+    let commands = "write log 0 l*1, write uploads-index 0 i*1, mkdir d, mkdir d/uploads, \
+                    write d/uploads/a 0 a*2, write tmp 0 b*3, rename tmp b.part";
+    let found_with = |patterns: &str, strict_names| {
+        let program = fixture_path();
+        let keys = format!("command = [{program:?}, '{commands}']\nunsynced-files = {patterns}");
+        let server = load(&format!("{keys}{INTERFACE}")).unwrap();
+        let crash =
+            "fault = [{ crash = { at = '200ms', for = '1ms', node = 'n1', how = 'power' } }]";
+        let settings = [("cluster.clients", "0"), ("node.strict-names", strict_names)];
+        let plan = short_plan(1, crash, &[LOSES_EVERYTHING, settings].concat());
+        found(&simulate(&server, &plan)).to_owned()
+    };
+
+    for strict_names in ["false", "true"] {
+        let kept = found_with("['uploads', 'd/uploads/', '*.part']", strict_names);
+        assert_eq!(kept, "b.part=b*3 d=(uploads=(a=a*2))");
+    }
+    assert_eq!(found_with("[]", "false"), "");
+
+    let absolute = format!("command = ['true']\nunsynced-files = ['/uploads']{INTERFACE}");
+    assert!(load(&absolute).is_err());
+}
+
+#[test]
 fn rename_is_not_committed_by_the_sync_of_an_overwrite() {
     let rename = format!("{OLD_FILE}, write new 0 n*1, fsync new, rename new b");
     assert_eq!(durable(&format!("{rename}, write a 0 o*1, fdatasync a")), "a=o*8192 new=n*1");

@@ -33,7 +33,7 @@ use crate::args::{DetailArgs, OutputArgs, OverrideArgs, SeedArgs};
 use crate::context::Context;
 use crate::execution::logs::{self, LogArgs};
 use crate::execution::signals::Signals;
-use crate::execution::{record, rerun, shrinking};
+use crate::execution::{record, relaxations, rerun, shrinking};
 use crate::input::find::LoadedScenario;
 use crate::input::known_failures::KnownFailureArgs;
 use crate::input::registry::server::{recall_failures, trial_notes};
@@ -153,6 +153,7 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
         run.sut = sut;
     }
     let server = context.systems.server(&run.plan.scenario, context.color)?;
+    let relaxed = relaxations::describe(&run.plan.scenario, server.as_ref());
 
     // A case's expected verdict only applies to its own seed and settings.
     let is_unchanged = overrides.is_empty() && args.known_failures.path().is_none();
@@ -160,7 +161,7 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
 
     // Run the seed. Verifying a failure takes as long again, so the user can read about it meanwhile.
     let mut result = run_and_record(args, &mut run, case.as_ref(), loaded.is_custom, &cost)?;
-    result.relaxed = server.and_then(|server| server.describe_relaxations());
+    result.relaxed = relaxed;
     let color = context.color.on_stdout();
     if args.output.result.format == Format::Human {
         output::print_result(&result.to_text(color))?;

@@ -86,7 +86,7 @@ pub(crate) struct RunResult<'a> {
     pub(crate) wall: Duration,
     /// The lines about the cost of a server's run without any reruns, if the output is verbose.
     pub(crate) cost: String,
-    /// A sentence about everything that a server's description leaves unchecked.
+    /// A sentence about everything that the scenario and a server's description leave unchecked.
     pub(crate) relaxed: Option<String>,
     /// Whether the scenario is the user's own, and not one of Squall's.
     pub(crate) is_custom: bool,
