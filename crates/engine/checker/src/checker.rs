@@ -75,7 +75,8 @@ use crate::replica::{LogEntry, Replica};
 use crate::replicated::Replicated;
 use crate::requests::Requests;
 use crate::resources::ResourceUsage;
-use crate::state_digests::{Source, StateDigests};
+use crate::state_digests::{ReportedState, Source, StateDigests};
+use crate::state_tables::StateTables;
 use crate::tested::TestedChecks;
 use crate::violation_log::{Inputs, NodeEvent, ViolationLog};
 
@@ -125,6 +126,7 @@ pub struct Checker {
     committed: Committed,
     commit_quorum: CommitQuorum,
     states: StateDigests,
+    tables: StateTables,
     requests: Requests,
     spec: Specification,
     election_safety: ElectionSafety,
@@ -333,6 +335,14 @@ impl Checker {
         self.states.has_changed()
     }
 
+    /// Returns `true` if the replicas have been seen to diverge. The violations about a state's tables
+    /// only follow at the end of the run.
+    #[must_use]
+    pub fn has_diverged(&self) -> bool {
+        self.tables.has_diverged()
+            || self.violations().iter().any(|violation| violation.is_from(CheckId::Convergence))
+    }
+
     /// Returns `true` if two idle replicas have reported meaningful digests for the same index.
     #[must_use]
     pub fn has_compared_replicas(&self) -> bool {
@@ -480,6 +490,7 @@ impl Checker {
             }
             EventKind::Phase { name } => self.observe_phase(seq, *name),
             EventKind::OwnId { node, id } => self.observe_own_id(event.at, *node, id),
+            EventKind::StateRows { digest, changes, .. } => self.tables.define(*digest, changes),
             EventKind::Contract { contract } => self.adopt(contract),
             EventKind::DiskContents { node, found } => {
                 let is_damaged = self.node_states.with_unseen_damage().contains(*node);
@@ -500,8 +511,10 @@ impl Checker {
                 self.final_reads = Some(seq);
                 self.durability.cluster_recovered(seq);
                 let members = self.membership.configuration().members();
-                self.has_compared_replicas =
+                self.has_compared_replicas = convergence::can_compare(members, &self.replicas);
+                if !self.tables.is_used() {
                     convergence::compare(seq, members, &self.replicas, &mut self.violation_log);
+                }
             }
             Phase::DurabilityCheck => _ = self.final_reads.get_or_insert(seq),
             Phase::Finished => self.stopped = true,
@@ -833,6 +846,7 @@ impl Checker {
             self.violation_log.add(Violation::from(counterexample));
         }
         self.refusals.check(history, &mut self.violation_log);
+        self.violation_log.add_with_repetitions(self.tables.finish());
 
         let mut found = std::mem::take(&mut self.violation_log).into_sorted();
         for violation in &mut found {
@@ -955,6 +969,7 @@ impl Checker {
         self.committed = Committed::default();
         self.commit_quorum = CommitQuorum::default();
         self.states = StateDigests::default();
+        self.tables.compare();
         self.requests = Requests::default();
         self.election_safety = ElectionSafety::default();
         self.leader_completeness = LeaderCompleteness::default();
@@ -1201,7 +1216,14 @@ impl Checker {
         }
 
         let event = NodeEvent { raft_event: &raft_event, ..event };
-        let Some(mismatch) = self.states.observe(event) else { return };
+        let Some((index, state)) = ReportedState::of(event) else { return };
+        self.tables.record(index, event.at, state);
+        let Some(mismatch) = self.states.observe(index, state) else { return };
+
+        // Tables are compared at the end of the run, but different entries are a violation right away.
+        if self.tables.is_used() && mismatch.different_terms().is_none() {
+            return;
+        }
         if mismatch.old.source != Source::Applied || mismatch.new.source != Source::Applied {
             snapshot_prefix::report(&mismatch, &mut self.violation_log);
         } else {

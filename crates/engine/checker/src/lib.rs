@@ -64,6 +64,7 @@ mod replicated;
 mod requests;
 pub mod resources;
 mod state_digests;
+mod state_tables;
 pub mod tested;
 mod violation_log;
 

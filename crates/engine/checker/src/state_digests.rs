@@ -30,6 +30,27 @@ pub(crate) struct ReportedState {
     pub(crate) seq: u64,
 }
 
+impl ReportedState {
+    /// Returns the index and the state that `event` reports, if any.
+    pub(crate) fn of(event: NodeEvent<'_>) -> Option<(u64, Self)> {
+        let (index, term, digest, source) = match *event.raft_event {
+            RaftEvent::Apply { index, term, digest } => (index, term, digest, Source::Applied),
+            RaftEvent::SnapshotTaken { index, term, digest }
+            | RaftEvent::SnapshotInstalled { index, term, digest } => {
+                (index, term, digest, Source::Snapshot)
+            }
+            RaftEvent::Recovered { snapshot_index, snapshot_digest, .. }
+                if snapshot_digest.is_some() =>
+            {
+                (snapshot_index, None, snapshot_digest, Source::Recovered)
+            }
+            _ => return None,
+        };
+
+        Some((index, ReportedState { term, digest, source, node: event.node, seq: event.seq }))
+    }
+}
+
 /// Two conflicting reports of the state at the same index.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Mismatch {
@@ -104,27 +125,13 @@ impl StateDigests {
         self.reports.get(index).copied().flatten().map(|reports| reports.seq)
     }
 
-    /// Records the state that `event` reports, if any. Returns the mismatch if it conflicts with an
-    /// earlier report.
-    pub(crate) fn observe(&mut self, event: NodeEvent<'_>) -> Option<Mismatch> {
-        let (index, term, digest, source) = match *event.raft_event {
-            RaftEvent::Apply { index, term, digest } => (index, term, digest, Source::Applied),
-            RaftEvent::SnapshotTaken { index, term, digest }
-            | RaftEvent::SnapshotInstalled { index, term, digest } => {
-                (index, term, digest, Source::Snapshot)
-            }
-            RaftEvent::Recovered { snapshot_index, snapshot_digest, .. }
-                if snapshot_digest.is_some() =>
-            {
-                (snapshot_index, None, snapshot_digest, Source::Recovered)
-            }
-            _ => return None,
-        };
-
+    /// Records a report of the state at `index`. Returns the mismatch if it conflicts with an earlier
+    /// report.
+    pub(crate) fn observe(&mut self, index: u64, new: ReportedState) -> Option<Mismatch> {
+        let ReportedState { term, digest, source, .. } = new;
         self.first_digest = self.first_digest.or(digest);
         self.has_changed |= digest.is_some() && digest != self.first_digest;
 
-        let new = ReportedState { term, digest, source, node: event.node, seq: event.seq };
         let old = self.reports.slot(index)?.get_or_insert(new);
         let mismatch = Mismatch { index, old: *old, new };
 

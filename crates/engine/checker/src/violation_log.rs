@@ -97,6 +97,12 @@ impl ViolationLog {
         }
     }
 
+    /// Adds violations even if they repeat earlier ones. A known failure may only explain some of them,
+    /// so the judge must see each.
+    pub(crate) fn add_with_repetitions(&mut self, violations: Vec<Violation>) {
+        self.found.extend(violations);
+    }
+
     /// Lets the next process of `node` report the crashes of its earlier ones again. The same
     /// message may then have other circumstances, and another cause.
     pub(crate) fn start(&mut self, node: NodeId) {

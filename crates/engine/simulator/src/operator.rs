@@ -107,7 +107,7 @@ pub enum Job {
     /// Asks these nodes for a digest of their state, until those of each release agree. This
     /// replaces an unfinished comparison.
     Compare(NodeSet),
-    /// Leaves this table out of all later comparisons, because its divergence has been reported.
+    /// Leaves this table or field out of all later comparisons, because its divergence has been reported.
     IgnoreTable(String),
     /// Asks this node for the members once, and reports [`EventKind::Members`] if it lists any.
     ListMembers(NodeId),
@@ -149,8 +149,8 @@ pub enum Obstacle {
     Startup(String),
     /// A node has not responded with a digest.
     NoDigest(NodeId, String),
-    /// The digests differ. There is one item for each table that differs, or a single one if the
-    /// digests have no tables.
+    /// The digests differ. There are separate items for the tables and fields that differ, or a
+    /// single one if the digests have no tables.
     Diverged(Vec<Difference>),
     /// A thread of this node is spinning in this function.
     Spin(NodeId, String),
@@ -159,7 +159,7 @@ pub enum Obstacle {
 /// A difference between the digests of the replicas.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Difference {
-    /// The name of the table that differs, if the digests have a checksum for each table.
+    /// The name of the table or field that differs, such as `users.epoch`, if the digests have tables.
     pub table: Option<String>,
     /// At least two sets of nodes. The nodes of each set agree with each other.
     pub groups: Vec<NodeSet>,

@@ -17,11 +17,11 @@ use squall_system::{
 
 use crate::codec::{
     AdminFields, Annotation, ClientOp, Codec, DeclaredFlag, DeclaredKinds, DeclaredText, ErrorText,
-    Fault, Flag, Flatten, HostTexts, KindTable, LogEntries, MaybeErrorText, MaybeFault, MaybeFlag,
-    MaybeName, MaybeNode, MaybeNumber, MaybePeer, MaybeText, MessageType, Name, NativeName, Nested,
-    Node, NonEmptyNodes, NonEmptyText, Number, OpAnnotations, OpFields, OpRef, Peer, Received,
-    ReportedHex, ReportedTerm, Request, Sent, SentTo, SummaryFields, Text, Texts, Variations,
-    ViolationFields, fields, first,
+    Fault, Flag, Flatten, Hex, HostTexts, KindTable, LogEntries, MaybeErrorText, MaybeFault,
+    MaybeFlag, MaybeName, MaybeNode, MaybeNumber, MaybePeer, MaybeText, MessageType, Name,
+    NativeName, Nested, Node, NonEmptyNodes, NonEmptyText, Number, OpAnnotations, OpFields, OpRef,
+    Peer, Received, ReportedHex, ReportedTerm, Request, Sent, SentTo, SummaryFields, Text, Texts,
+    Variations, ViolationFields, fields, first,
 };
 use crate::exemption::AppliedExemption;
 use crate::fault::{FaultDetail, FaultKind};
@@ -231,6 +231,16 @@ events! {
             node: NodeId = Node,
             /// The server's own ID.
             id: CowStr = Text("name"),
+        },
+        /// A server reports a state that no node has reported before.
+        StateRows "state.rows" {
+            /// The node that runs the server.
+            node: NodeId = Node,
+            /// The digest that stands for the state in Raft events.
+            digest: u64 = Hex,
+            /// The rows that differ from the previous event of this kind, on any node. Each is a key
+            /// and, unless the row is missing, a tab and the row's JSON.
+            changes: Vec<String> = Texts,
         },
         /// A server has become ready since its latest start.
         Ready "node.ready" {

@@ -59,6 +59,7 @@ pub mod quantity;
 pub mod query;
 pub mod read;
 mod signature;
+pub mod state;
 mod subject;
 mod suggest;
 pub mod tally;

@@ -221,7 +221,7 @@ impl SignaturePattern {
         categories.any(|category| category.is_wrong_data() || category.is_symptom() && !has_message)
     }
 
-    /// Returns `true` if the pattern only matches the divergence of one table.
+    /// Returns `true` if the pattern only matches the divergence of one table or field.
     #[must_use]
     pub fn names_table(&self) -> bool {
         self.0.strip_prefix("convergence/diverged#").is_some_and(|table| !table.contains('*'))

@@ -168,6 +168,7 @@ pub fn describe_event(kind: &EventKind) -> String {
             format!("gets {path}: {}", escape_controls(text))
         }
         EventKind::OwnId { id, .. } => format!("has the ID {}", escape_controls(id)),
+        EventKind::StateRows { changes, .. } => describe_state_rows(changes),
         EventKind::Ready { .. } => "is ready".into(),
         EventKind::Replace { .. } => "is replaced by a new server".into(),
         EventKind::Members { members, .. } => format!("lists the members {members}"),
@@ -285,6 +286,15 @@ pub fn describe_event(kind: &EventKind) -> String {
         EventKind::DiskContents { found, .. } => disk_contents(found),
         EventKind::Violation { found } => format!("{}: {}", found.label(), found.message),
     }
+}
+
+fn describe_state_rows(changes: &[String]) -> String {
+    let describe = |change: &String| match change.split_once('\t') {
+        Some((key, row)) => format!("{key} = {row}"),
+        None => format!("no {change}"),
+    };
+    let changes = Vec::from_iter(changes.iter().map(describe));
+    format!("has a new state: {}", escape_controls(&changes.join(", ")))
 }
 
 fn send(message: crate::MessageId, summary: &MessageSummary) -> String {

@@ -94,7 +94,7 @@ impl ReportedFields {
             (
                 Apply,
                 self.state_digests.len() > 1,
-                "`apply` never had a changing `digest`, so the replicas' states are not compared \
+                "`apply` never had a changing `state` or `digest`, so the replicas' states are not compared \
                  with each other or with their snapshots",
             ),
             (

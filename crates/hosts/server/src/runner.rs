@@ -17,6 +17,7 @@ mod node;
 mod operator;
 mod output;
 mod programs;
+mod states;
 mod stopwatch;
 
 use std::cell::RefCell;

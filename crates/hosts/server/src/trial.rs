@@ -21,7 +21,7 @@ use std::sync::Arc;
 use squall_history::Outcome;
 use squall_scenario::{Scenario, format_duration, parse_scenario};
 use squall_simulator::{RunReport, build_plan};
-use squall_system::diagnostics::DiagnosticsContext;
+use squall_system::diagnostics::{DiagnosticsContext, format_truncated};
 use squall_system::options::{MILLISECOND, SECOND};
 use squall_system::{Nanos, Op, OpKind};
 use squall_trace::{Event, EventKind, Phase};
@@ -319,7 +319,8 @@ impl Trial<'_> {
         let clues = std::mem::take(&mut self.survey.borrow_mut().clues);
         let stacks = std::mem::take(&mut self.survey.borrow_mut().stacks);
         let is_cut_short = self.survey.borrow().has_seen_enough;
-        let run = TrialRun { plan, events, report, clues, stacks, server, is_cut_short };
+        let digest = self.survey.borrow_mut().digest.take();
+        let run = TrialRun { plan, events, report, clues, stacks, digest, server, is_cut_short };
         self.calibration.notes.extend(run.kernel_notes().map(str::to_owned));
         if run.violations().is_empty() {
             self.survey.borrow_mut().lines.extend(run.server_lines().map(wording));
@@ -412,7 +413,7 @@ impl Trial<'_> {
 
         let run = self.check_leader_pattern(run)?;
         self.measure(&run);
-        self.first_digest = run.last_digest();
+        self.first_digest.clone_from(&run.digest);
         self.accept(run);
         Ok(())
     }
@@ -614,14 +615,13 @@ impl Trial<'_> {
         script: &Script<'_>,
         run: TrialRun,
     ) -> Result<TrialRun, Problem> {
-        /// The length up to which an event certainly has the whole digest.
         const MAX_DIGEST_BYTES: usize = 200;
 
-        if let Some(digest) = run.last_digest()
-            && digest.len() <= MAX_DIGEST_BYTES
+        if let Some(digest) = &run.digest
             && self.description.has_clients()
-            && self.first_digest.as_ref() == Some(&digest)
+            && self.first_digest == run.digest
         {
+            let digest = format_truncated(digest, MAX_DIGEST_BYTES);
             let text = format!(
                 "the digest is `{digest}` whatever the replicas contain; [digest] must depend on \
                  the keys and values"
@@ -630,11 +630,11 @@ impl Trial<'_> {
         }
 
         // The replicas always agree on a table that stays empty, or on the error for a wrong request.
-        if let (Some(before), Some(after)) = (&self.first_digest, run.last_digest()) {
-            let tables = unchanged_tables(before, &after).join(", ");
+        if let (Some(before), Some(after)) = (&self.first_digest, &run.digest) {
+            let tables = unchanged_tables(before, after).join(", ");
             if !tables.is_empty() {
                 self.note(format!(
-                    "no request or task changed these checksums, so they may test nothing: {tables}"
+                    "no request or task changed these tables, so they may test nothing: {tables}"
                 ));
             }
         }

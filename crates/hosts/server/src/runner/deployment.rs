@@ -20,6 +20,7 @@ use self::readiness::{Milestone, Readiness};
 use self::stall::StallControl;
 use super::output::own_ids::OwnIds;
 use super::programs::files;
+use super::states::ReportedStates;
 use crate::calibration::Usage;
 use crate::config::Config;
 use crate::monitor::Activity;
@@ -38,6 +39,7 @@ pub(crate) struct Deployment {
     nodes: RefCell<BTreeMap<NodeId, NodeRecord>>,
     membership: RefCell<Membership>,
     pub(super) own_ids: RefCell<OwnIds>,
+    pub(super) states: RefCell<ReportedStates>,
     /// The configuration at index 0 that a founder has reported.
     pub(super) founding_conf: Cell<Option<RaftEvent>>,
     /// The coverage points that have been reported, each with whether it was reached.
@@ -104,6 +106,7 @@ impl Deployment {
             meter,
             nodes: RefCell::default(),
             own_ids: RefCell::default(),
+            states: RefCell::default(),
             founding_conf: Cell::new(None),
             coverage_points: RefCell::default(),
             failed_assertions: RefCell::default(),

@@ -1,14 +1,26 @@
 //! The comparison of the digests that the replicas have given in one round.
 //!
-//! A digest such as `keys=71c3 users=09af` has a checksum for each table, and the tables are compared
-//! separately. Each divergence then has the table's name in its signature, so that a known failure can
-//! be limited to one table. Any other digest is compared as a whole.
+//! A digest has one of three forms:
+//!
+//! | Form | Compared by | Signature |
+//! |---|---|---|
+//! | `{"state": {"users": {"ann": {"epoch": 6}}}}` | [Row and field](squall_trace::state) | `#users.epoch` |
+//! | `keys=71c3 users=09af` | Table | `#users` |
+//! | Any other text | As a whole | No location |
+//!
+//! A known failure can thus be limited to one table or field.
 
+use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use serde_json::{Map, Value};
 use squall_simulator::operator::{Difference, Obstacle};
 use squall_system::diagnostics::format_truncated;
-use squall_system::{NodeId, NodeSet};
+use squall_system::{Nanos, NodeId, NodeSet};
+use squall_trace::state::{self, Rows};
+
+use super::output::log::Log;
+use super::states;
 
 const MAX_DIGEST_BYTES: usize = 100;
 
@@ -18,10 +30,10 @@ type Round = BTreeMap<NodeId, Result<String, String>>;
 /// Compares the successive rounds of one comparison.
 #[derive(Default)]
 pub(super) struct Comparer {
-    /// The tables that are not compared.
+    /// The tables and fields that are not compared.
     ignored: BTreeSet<String>,
-    /// The tables that have not differed in some round.
-    agreed: BTreeSet<String>,
+    /// The tables and fields that have differed in every round, once there has been one.
+    persistent: Option<BTreeSet<String>>,
 }
 
 impl Comparer {
@@ -51,66 +63,142 @@ impl Comparer {
             };
         }
 
-        let differences = match checksums_by_table(&digests) {
-            Some(tables) => self.compare_tables(&tables),
-            None => Vec::from_iter(difference(None, &digests)),
+        let differences = if let Some(states) = parse_all(&digests, state_rows) {
+            let earlier = state::describe_earlier(&self.ignored);
+            let found = self.compare_rows(&states);
+            found.iter().map(|found| state_difference(found, &earlier)).collect()
+        } else if let Some(checksums) = parse_all(&digests, checksum_rows) {
+            self.compare_rows(&checksums).iter().filter_map(checksum_difference).collect()
+        } else {
+            Vec::from_iter(difference(None, &digests))
         };
         (!differences.is_empty()).then_some(Obstacle::Diverged(differences))
     }
 
-    fn compare_tables(&mut self, tables: &[Table<'_>]) -> Vec<Difference> {
-        let mut persistent = Vec::new();
-        let mut recent = Vec::new();
-        let mut equal = Vec::new();
-        for Table { name, checksums } in tables {
-            match difference(Some(name), checksums) {
-                _ if self.ignored.contains(*name) => {}
-                Some(difference) if self.agreed.contains(*name) => recent.push(difference),
-                Some(difference) => persistent.push(difference),
-                None => equal.push((*name).to_owned()),
-            }
+    fn compare_rows(&mut self, states: &[(NodeId, Rows)]) -> Vec<state::Difference<NodeId>> {
+        let mut found = Vec::new();
+        for key in BTreeSet::from_iter(states.iter().flat_map(|(_, rows)| rows.keys())) {
+            let row = |rows| Rows::get(rows, key).map(String::as_str);
+            let versions = Vec::from_iter(states.iter().map(|(node, rows)| (*node, row(rows))));
+            found.extend(state::compare(key, &versions));
         }
-        if persistent.is_empty() && recent.is_empty() {
-            return Vec::new();
+
+        // If a field differs in many rows, one example is enough for each way in which the nodes split.
+        let mut examples = BTreeSet::new();
+        found.retain(|found| {
+            let groups = BTreeSet::from_iter(found.values.values().cloned());
+            !self.ignored.contains(&found.name) && examples.insert((found.name.clone(), groups))
+        });
+        if found.is_empty() {
+            return found;
         }
 
         // A server may write to a table by itself, and a round can catch that write on its way. That
         // table must not be blamed just because another one has kept the comparison going.
-        self.agreed.extend(equal);
-        if persistent.is_empty() { recent } else { persistent }
+        let names = BTreeSet::from_iter(found.iter().map(|found| found.name.clone()));
+        let persistent = self.persistent.get_or_insert_with(|| names.clone());
+        persistent.retain(|name| names.contains(name));
+        found.retain(|found| persistent.is_empty() || persistent.contains(&found.name));
+        found
     }
 }
 
-/// One table, with each node's checksum of it.
-struct Table<'a> {
-    name: &'a str,
-    checksums: BTreeMap<NodeId, &'a str>,
+/// Returns the digest that a program has printed last.
+pub(super) fn read(log: &mut Log, now: Nanos) -> String {
+    let line = log.exact_last_line(now);
+
+    // A state must be parsed as it was written. One that the log has split is too long anyway, and its
+    // start is enough to show that.
+    let raw = log.raw_last_line();
+    let is_intact = str::from_utf8(raw).is_ok() || states::check_length(raw).is_err();
+    if is_intact && starts_with_state(raw) { String::from_utf8_lossy(raw).into() } else { line }
 }
 
-/// Returns the tables, or `None` unless all `digests` have that form. A node that doesn't list a table
-/// has lost it, which is a difference like any other.
-fn checksums_by_table<'a>(digests: &BTreeMap<NodeId, &'a str>) -> Option<Vec<Table<'a>>> {
-    let mut tables: Vec<Table<'a>> = Vec::new();
-    for (&node, digest) in digests {
-        for (name, checksum) in split_tables(digest)? {
-            if tables.iter().all(|table| table.name != name) {
-                let checksums = digests.keys().map(|node| (*node, "no such table")).collect();
-                tables.push(Table { name, checksums });
-            }
-            for table in tables.iter_mut().filter(|table| table.name == name) {
-                table.checksums.insert(node, checksum);
-            }
-        }
+/// Checks that a digest is a valid state, if it is meant to be one.
+pub(super) fn validate(digest: &str) -> Result<(), String> {
+    let Some(tables) = state_tables(digest)? else { return Ok(()) };
+    state::rows(tables).map(drop).map_err(|error| error.to_string())
+}
+
+fn starts_with_state(digest: &[u8]) -> bool {
+    const START: &[u8] = br#"{"state":{"#;
+    digest.iter().filter(|byte| !byte.is_ascii_whitespace()).take(START.len()).eq(START)
+}
+
+/// Returns the tables of a digest that is `{"state": TABLES}`, or `None` if it has another form.
+fn state_tables(digest: &str) -> Result<Option<Map<String, Value>>, String> {
+    if !starts_with_state(digest.as_bytes()) {
+        return Ok(None);
     }
-    Some(tables)
+
+    let Value::Object(mut line) = states::parse(digest.as_bytes())? else { return Ok(None) };
+    match line.remove("state") {
+        Some(Value::Object(tables)) if line.is_empty() => Ok(Some(tables)),
+        _ => Ok(None),
+    }
 }
 
-/// Returns the names of the tables that have the same checksum in two digests.
-pub(crate) fn unchanged_tables<'a>(before: &str, after: &'a str) -> Vec<&'a str> {
-    let before = split_tables(before).unwrap_or_default();
-    let mut after = split_tables(after).unwrap_or_default();
+fn state_rows(digest: &str) -> Option<Rows> {
+    state::rows(state_tables(digest).ok()??).ok()
+}
+
+/// Returns a row for each table of a digest that consists of checksums.
+fn checksum_rows(digest: &str) -> Option<Rows> {
+    let tables = split_tables(digest)?.into_iter();
+    Some(tables.map(|(name, checksum)| (name.to_owned(), checksum.to_owned())).collect())
+}
+
+/// Returns each node's rows, or `None` unless all `digests` have the form that `parse` accepts.
+fn parse_all(
+    digests: &BTreeMap<NodeId, &str>,
+    parse: fn(&str) -> Option<Rows>,
+) -> Option<Vec<(NodeId, Rows)>> {
+    digests.iter().map(|(node, digest)| Some((*node, parse(digest)?))).collect()
+}
+
+/// Describes a difference between states, with the rarest value first. The text ends with `earlier`.
+fn state_difference(found: &state::Difference<NodeId>, earlier: &str) -> Difference {
+    let mut values = Vec::from_iter(&found.values);
+    values.sort_by_key(|(_, nodes)| (nodes.len(), Reverse(nodes[0])));
+
+    let mut groups = Vec::new();
+    let mut texts = Vec::new();
+    for (value, nodes) in values {
+        let nodes: NodeSet = nodes.iter().copied().collect();
+        groups.push(nodes);
+        texts.push(format!("{value} on {nodes}"));
+    }
+
+    let usual = texts.pop().expect("a difference has two values");
+    let problem = format!("{} is {}, but {usual}{earlier}", found.place, texts.join(" and "));
+    Difference { table: Some(found.name.clone()), groups, problem }
+}
+
+/// Describes a difference between the checksums of a table. A node that doesn't list it has lost it.
+fn checksum_difference(found: &state::Difference<NodeId>) -> Option<Difference> {
+    let mut checksums = BTreeMap::new();
+    for (value, nodes) in &found.values {
+        let checksum = if value == state::MISSING { "no such table" } else { value };
+        checksums.extend(nodes.iter().map(|node| (*node, checksum)));
+    }
+    difference(Some(&found.name), &checksums)
+}
+
+/// Returns the names of the tables that are the same in two digests.
+pub(crate) fn unchanged_tables(before: &str, after: &str) -> Vec<String> {
+    let before = tables(before);
+    let mut after = tables(after);
     after.retain(|table| before.contains(table));
     after.into_iter().map(|(name, _)| name).collect()
+}
+
+/// Returns the name of each table of a digest, with its contents or its checksum.
+fn tables(digest: &str) -> Vec<(String, Value)> {
+    if let Ok(Some(tables)) = state_tables(digest) {
+        return Vec::from_iter(tables);
+    }
+    let checksums = split_tables(digest).unwrap_or_default().into_iter();
+    checksums.map(|(name, checksum)| (name.to_owned(), checksum.into())).collect()
 }
 
 /// Splits a digest into the name and the checksum of each table. Returns `None` if it has another form.
@@ -235,6 +323,50 @@ mod tests {
         for (digests, expected) in rows {
             assert_eq!(differing(&mut Comparer::default(), &digests), expected, "{digests:?}");
         }
+    }
+
+    #[test]
+    fn state_is_compared_by_field_and_each_split_of_the_nodes_is_reported() {
+        let state = |a, b, c| {
+            format!(
+                r#"{{"state": {{"t": {{"a": {{"x": {a}}}, "b": {{"x": {b}}}, "c": {{"x": {c}}}}}}}}}"#
+            )
+        };
+        let states = [state(2, 2, 1), state(1, 1, 2), state(1, 1, 1)];
+        let states = round(&states.each_ref().map(String::as_str));
+
+        let obstacle = Comparer::ignoring(["t".to_owned()].into()).compare(states, NodeSet::EMPTY);
+        let Some(Obstacle::Diverged(found)) = obstacle else { panic!("{obstacle:?}") };
+        let expected = [
+            r#"t["a"].x is 2 on {n1}, but 1 on {n2 n3}; already different: t"#,
+            r#"t["c"].x is 2 on {n2}, but 1 on {n1 n3}; already different: t"#,
+        ];
+        assert_eq!(Vec::from_iter(found.iter().map(|found| &found.problem)), expected);
+        assert!(found.iter().all(|found| found.table.as_deref() == Some("t.x")));
+    }
+
+    #[test]
+    fn other_json_is_compared_as_a_whole() {
+        for form in [r#"{"t":N}"#, r#"{"state":N}"#, r#"{"state":{},"index":N}"#] {
+            let [one, two] = ["1", "2"].map(|number| form.replace('N', number));
+            assert_eq!(validate(&one), Ok(()));
+            assert_eq!(differing(&mut Comparer::default(), &[&one, &two]), ["*"]);
+        }
+    }
+
+    #[test]
+    fn lost_checksum_is_called_a_lost_table() {
+        let obstacle = Comparer::default().compare(round(&["a=1 b=2", "a=1"]), NodeSet::EMPTY);
+        let Some(Obstacle::Diverged(found)) = obstacle else { panic!("{obstacle:?}") };
+        let expected = "the digests of the replicas differ in the table `b`: `2` at {n1}, \
+                        `no such table` at {n2}";
+        assert_eq!(found[0].problem, expected);
+    }
+
+    #[test]
+    fn empty_table_of_a_state_counts_as_unchanged() {
+        let before = r#"{"state":{"a":{},"b":{"k":1},"c":1}}"#;
+        assert_eq!(unchanged_tables(before, &before.replace(r#""k":1"#, r#""k":2"#)), ["a", "c"]);
     }
 
     #[test]

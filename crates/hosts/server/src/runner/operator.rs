@@ -22,7 +22,7 @@ use super::clients::http::{Completion, HttpClient};
 use super::deployment::Deployment;
 use super::deployment::lifecycle::{Lifecycle, Release};
 use super::deployment::readiness::{Milestone, ReadinessStage};
-use super::digests::Comparer;
+use super::digests::{self, Comparer};
 use super::output::log::Log;
 use super::output::log_lines::test_signature;
 use super::programs::files;
@@ -495,7 +495,7 @@ impl OperatorMachine {
             let State::Program(kernel, log) = &mut duty.state else { continue };
             let Some(exit) = kernel.exit().cloned() else { continue };
             let output = match purpose {
-                Purpose::Digest(_) => log.borrow_mut().exact_last_line(kernel.now()),
+                Purpose::Digest(_) => digests::read(&mut log.borrow_mut(), kernel.now()),
                 _ => log.borrow_mut().tail(kernel.now(), RESULT_LINES),
             };
             let failure = || format!("{exit}; its last output: {output}");
@@ -633,6 +633,13 @@ impl OperatorMachine {
 
     fn record_digest(&mut self, node: NodeId, result: Result<String, String>) {
         let Some(mut comparison) = self.comparison.take() else { return };
+
+        if let Ok(digest) = &result {
+            if let Err(problem) = digests::validate(digest) {
+                self.setup_error.get_or_insert(format!("in the `digest` of n{node}, {problem}"));
+            }
+            self.deployment.survey(|usage| usage.digest = Some(digest.clone()));
+        }
 
         // A script that has failed to reach the server often prints nothing, and still succeeds.
         let is_empty = result.as_ref().is_ok_and(|digest| digest.trim().is_empty());

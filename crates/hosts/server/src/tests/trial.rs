@@ -308,7 +308,7 @@ fn digest_must_depend_on_the_data() {
 fn table_that_never_changes_is_noted() {
     let constant_tables = |description: &str| {
         let server = tried(description);
-        let note = server.notes().find(|note| note.contains("changed these checksums"));
+        let note = server.notes().find(|note| note.contains("changed these tables"));
         note.map(|note| note.rsplit(": ").next().unwrap().to_owned())
     };
 

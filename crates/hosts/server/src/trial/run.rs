@@ -35,6 +35,8 @@ pub struct TrialRun {
     pub report: RunReport,
     pub(super) clues: Clues,
     pub(super) stacks: Stacks,
+    /// The last digest that a replica has given.
+    pub(super) digest: Option<String>,
     /// The server with the calibration that the run has had.
     pub(super) server: Server,
     pub(super) is_cut_short: bool,
@@ -92,7 +94,7 @@ impl TrialRun {
         self.formed_at().is_some()
             && (!description.has_clients() || !writes(&self.events).is_empty())
             && self.persistent_failure("digest").is_none()
-            && self.last_digest().is_none_or(|digest| !digest.trim().is_empty())
+            && self.digest.as_ref().is_none_or(|digest| !digest.trim().is_empty())
     }
 
     /// Returns the obstacle that the run has met, if any.
@@ -199,16 +201,6 @@ impl TrialRun {
         }
         let faults = faults.join(" and ");
         Some(format!("a node did not recover from {faults}"))
-    }
-
-    /// Returns the last digest of the run. Its event may omit the end of a long one.
-    pub(super) fn last_digest(&self) -> Option<String> {
-        self.events.iter().rev().find_map(|event| match &event.kind {
-            EventKind::ProgramExit { node: OPERATOR, program, succeeded: true, detail, .. } => {
-                (&**program == "digest").then(|| detail.to_string())
-            }
-            _ => None,
-        })
     }
 
     fn successes(&self) -> impl Iterator<Item = (&Event, OpId, NodeId)> {

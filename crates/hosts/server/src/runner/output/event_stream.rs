@@ -28,6 +28,7 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use serde::Deserialize;
+use serde::de::IgnoredAny;
 use serde_json::{Map, Value};
 use squall_subprocess::parse_raft_event;
 use squall_system::RaftEventKind::{Append, Apply, Commit};
@@ -40,8 +41,9 @@ use crate::raft_events::InvalidLine::{self, Impossible, Malformed};
 use crate::runner::deployment::Deployment;
 use crate::runner::deployment::lifecycle::Lifecycle;
 use crate::runner::deployment::readiness::ReadinessStage;
+use crate::runner::states;
 
-/// The length of the longest valid event. A real one has at most a few hundred bytes.
+/// The length of the longest valid event without a state. A real one has at most a few hundred bytes.
 const MAX_EVENT_BYTES: usize = 4096;
 
 /// The length of the longest line with an assertion, whose message may include a whole stack dump.
@@ -119,18 +121,16 @@ impl EventStream {
 
     fn extend_line(&mut self, process: i32, piece: &[u8]) -> Result<(), InvalidLine> {
         let mut line = self.unfinished_lines.remove(&process).unwrap_or_default();
-        if line.ends_with(b"}") && piece.starts_with(b"{") {
+        if line.ends_with(b"}")
+            && piece.starts_with(b"{")
+            && serde_json::from_slice::<IgnoredAny>(&line).is_ok()
+        {
             let problem = "two events are on one line; end each with a newline";
             return Err(Malformed(problem.to_owned()));
         }
 
         line.extend_from_slice(piece);
-        let key = line.split(|byte| *byte == b'"').nth(1);
-        let limit = if key == Some(b"assertion") { MAX_ASSERTION_BYTES } else { MAX_EVENT_BYTES };
-        if line.len() > limit {
-            let problem = format!("a line exceeds {limit} bytes; end each with a newline");
-            return Err(Malformed(problem));
-        }
+        check_length(&line).map_err(Malformed)?;
         if self.pending.len() >= MAX_PENDING_EVENTS {
             return Err(Malformed(format!("there are over {MAX_PENDING_EVENTS} events at once")));
         }
@@ -139,7 +139,25 @@ impl EventStream {
             return Ok(());
         }
 
+        if has_state(&line) {
+            line = self.replace_state(&line).map_err(Malformed)?;
+        }
         self.read_line(line.trim_ascii())
+    }
+
+    /// Returns a `line` with a digest in place of its event's `state`, and reports the state itself.
+    fn replace_state(&self, line: &[u8]) -> Result<Vec<u8>, String> {
+        let mut line = states::parse(line)?;
+        let event = line.get_mut("raft").and_then(Value::as_object_mut);
+        if let Some((kind, Value::Object(fields))) = event.and_then(|event| event.iter_mut().next())
+            && fields.contains_key("state")
+        {
+            let mut states = self.deployment.states.borrow_mut();
+            if let Some(definition) = states.replace_with_digest(self.node, kind, fields)? {
+                self.deployment.report(definition);
+            }
+        }
+        Ok(line.to_string().into_bytes())
     }
 
     fn read_line(&mut self, text: &[u8]) -> Result<(), InvalidLine> {
@@ -344,6 +362,7 @@ impl EventStream {
         // A translated event only names nodes and placeholders.
         let highest_id = if self.has_own_id { NodeSet::MAX } else { config.nodes };
         squall_simulator::check_raft_event(&event, highest_id).map_err(Impossible)?;
+        self.deployment.states.borrow_mut().check_event(&event).map_err(Malformed)?;
 
         match event {
             RaftEvent::Recovered { .. } => self.recovery_start = Some(self.pending.len()),
@@ -426,6 +445,36 @@ impl EventStream {
     pub(crate) fn halt(&self) -> Option<Halt> {
         self.error.as_ref().map(Halt::from)
     }
+}
+
+/// Returns the first key of a `line`, which says what kind of line it is.
+fn first_key(line: &[u8]) -> Option<&[u8]> {
+    line.split(|byte| *byte == b'"').nth(1)
+}
+
+/// Returns whether a `line`, which may be unfinished, is an event that mentions a `state`.
+fn has_state(line: &[u8]) -> bool {
+    const KEY: &[u8] = b"\"state\"";
+
+    let start = &line[..line.len().min(MAX_EVENT_BYTES)];
+    first_key(start) == Some(b"raft") && start.windows(KEY.len()).any(|text| text == KEY)
+}
+
+/// Checks the length of a `line`, which may be unfinished.
+fn check_length(line: &[u8]) -> Result<(), String> {
+    if line.len() <= MAX_EVENT_BYTES {
+        return Ok(());
+    }
+    if has_state(line) {
+        return states::check_length(line);
+    }
+
+    let is_assertion = first_key(line) == Some(b"assertion");
+    let limit = if is_assertion { MAX_ASSERTION_BYTES } else { MAX_EVENT_BYTES };
+    if line.len() > limit {
+        return Err(format!("a line exceeds {limit} bytes; end each with a newline"));
+    }
+    Ok(())
 }
 
 /// Decides whether a `line` of JSON that has failed to parse as an event is malformed, or only has an

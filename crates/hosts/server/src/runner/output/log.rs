@@ -78,6 +78,8 @@ pub(crate) struct Log {
     recent_bytes: usize,
     /// A checksum of the latest line as it was written, if `recent` has lost any of its bytes.
     line_checksum: Option<u32>,
+    /// The latest line as it was written, or the first piece of one that has been split.
+    raw_line: Vec<u8>,
     /// The latest time at which the server is known not to have been shutting down.
     working_at: Nanos,
     /// The wordings that have been reported for each name of a forbidden line.
@@ -115,6 +117,7 @@ impl Log {
             recent: VecDeque::new(),
             recent_bytes: 0,
             line_checksum: None,
+            raw_line: Vec::new(),
             working_at: 0,
             forbidden: BTreeMap::new(),
             status: NodeStatus::default(),
@@ -140,6 +143,9 @@ impl Log {
         }
         if is_blank {
             return;
+        }
+        if !self.is_continuation {
+            self.raw_line = bytes;
         }
 
         self.deployment
@@ -358,6 +364,11 @@ impl Log {
             Some(checksum) => format!("{line} (checksum of the whole line: {checksum:08x})"),
             None => line,
         }
+    }
+
+    /// Returns the bytes of the line that has ended last, or the start of a very long one.
+    pub(crate) fn raw_last_line(&self) -> &[u8] {
+        &self.raw_line
     }
 
     /// Returns the position in `recent` of the first line that was logged just before `now`.
