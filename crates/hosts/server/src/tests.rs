@@ -17,6 +17,7 @@ mod raft_rs;
 mod relaxations;
 mod spins;
 mod stalls;
+mod states;
 mod storage;
 mod themes;
 mod threads;

@@ -1,6 +1,6 @@
 // Package squallobserver reports the state machine of a service on hashicorp/raft to Squall.
 //
-// Call [NewRaft] instead of raft.NewRaft, give your state machine the method of [StateEncoder], and list
+// Call [NewRaft] instead of raft.NewRaft, give your state machine the method of [TableEncoder], and list
 // these events in the server's description:
 //
 //	raft-events = ["recovered", "apply", "snapshot_installed"]
@@ -13,6 +13,7 @@
 package squallobserver
 
 import (
+	"bytes"
 	"encoding/json"
 	"fmt"
 	"hash/crc32"
@@ -29,12 +30,19 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// A StateEncoder is a state machine whose replicas Squall can compare.
-type StateEncoder interface {
-	// SquallState returns all replicated state, or a hash of it, in an encoding that is the same on every
-	// node. It returns nil if the state already includes an entry after index.
+// A TableEncoder is a state machine whose replicas Squall can compare, field by field.
+type TableEncoder interface {
+	// SquallTables returns all replicated state as JSON of the shape table, row key, row. A large table,
+	// such as the clients' keys, is replaced by its hash. It returns nil if the state already includes an
+	// entry after index.
 	//
 	// It is never called during Apply, Snapshot or Restore, but may be called during Persist.
+	SquallTables(index uint64) []byte
+}
+
+// A StateEncoder is a state machine whose replicas Squall can only compare as a whole.
+type StateEncoder interface {
+	// SquallState replaces SquallTables, and may use any encoding that is the same on every node.
 	SquallState(index uint64) []byte
 }
 
@@ -128,8 +136,8 @@ type observer struct {
 	applied uint64
 	// replaced is the highest index of a state that a snapshot has replaced.
 	replaced uint64
-	// digest is the hash of the state at applied, or nil if that is unknown.
-	digest *uint32
+	// state is the state at applied.
+	state state
 	// replayEnd is the index before which states are not compared.
 	//
 	// Unless it has been restored from a snapshot, a state machine on disk may start with any prefix of the
@@ -170,7 +178,7 @@ func (o *observer) retirePredecessor() {
 // watch does the work for which the library offers no callback, until the node shuts down.
 //
 // It waits before it reports the recovery. A node that is only created to be inspected then reports
-// nothing, and SquallState doesn't run under a lock that the caller of NewRaft holds.
+// nothing, and SquallTables doesn't run under a lock that the caller of NewRaft holds.
 func (o *observer) watch(node *raft.Raft, snapshots raft.SnapshotStore) {
 	for {
 		time.Sleep(o.interval)
@@ -283,24 +291,50 @@ func (o *observer) reportError(message string) {
 	o.write(fields{"error": fields{"message": message}})
 }
 
-// hashState returns the digest of the state machine, which has reached index, or nil if it offers none.
-func (o *observer) hashState(index uint64) *uint32 {
-	encoder, isEncoder := o.fsm.(StateEncoder)
-	if !isEncoder {
-		return nil
+// A state is the application's description of its state machine. It is empty if the state is unknown.
+type state struct {
+	tables []byte
+	digest *uint32
+}
+
+// readState describes the state machine, which has reached index.
+func (o *observer) readState(index uint64) (current state) {
+	if encoder, isEncoder := o.fsm.(TableEncoder); isEncoder {
+		// An event is one line. This also copies the bytes, which the application may reuse.
+		current.tables = bytes.Replace(encoder.SquallTables(index), []byte("\n"), []byte(" "), -1)
 	}
-	state := encoder.SquallState(index)
-	if state == nil {
-		return nil
+	if encoder, isEncoder := o.fsm.(StateEncoder); isEncoder {
+		if encoded := encoder.SquallState(index); encoded != nil {
+			digest := crc32.ChecksumIEEE(encoded)
+			current.digest = &digest
+		}
+	}
+	return current
+}
+
+// report writes an event of this kind, with the state if that can be compared. A hash gets digestKey.
+func (o *observer) report(kind string, event fields, digestKey string) {
+	current := o.state
+	if o.applied < o.replayEnd {
+		current = state{}
+	}
+	if current.digest != nil {
+		event[digestKey] = *current.digest
+	}
+	if len(current.tables) == 0 {
+		o.write(fields{"raft": fields{kind: event}})
+		return
 	}
 
-	digest := crc32.ChecksumIEEE(state)
-	return &digest
+	// The tables are passed on as they are, so that Squall can report any mistake in them. The other
+	// fields are numbers, whose encoding cannot fail.
+	others, _ := json.Marshal(event)
+	fmt.Fprintf(o.events, `{"raft":{%q:{"state":%s,%s}}`+"\n", kind, current.tables, others[1:])
 }
 
 // reportRecovery needs no lock, because every other user of the state waits for it.
 func (o *observer) reportRecovery() {
-	o.digest = o.hashState(o.applied)
+	o.state = o.readState(o.applied)
 	event := fields{
 		"vote":           0,
 		"commit":         o.applied,
@@ -308,10 +342,7 @@ func (o *observer) reportRecovery() {
 		"base_term":      0,
 		"snapshot_index": o.applied,
 	}
-	if o.digest != nil && o.applied >= o.replayEnd {
-		event["snapshot_digest"] = *o.digest
-	}
-	o.write(fields{"raft": fields{"recovered": event}})
+	o.report("recovered", event, "snapshot_digest")
 }
 
 // advance reports an event of this kind, with which the state has reached entry. The caller holds the lock.
@@ -321,10 +352,7 @@ func (o *observer) advance(kind string, entry entryID) {
 	if entry.term != 0 {
 		event["term"] = entry.term
 	}
-	if o.digest != nil && o.applied >= o.replayEnd {
-		event["digest"] = *o.digest
-	}
-	o.write(fields{"raft": fields{kind: event}})
+	o.report(kind, event, "digest")
 }
 
 // apply calls applyEntries, which passes the entries to the application, and reports them.
@@ -336,7 +364,7 @@ func (o *observer) apply(entries []entryID, applyEntries func()) {
 
 	applyEntries()
 	last := entries[len(entries)-1]
-	digest := o.hashState(last.index)
+	current := o.readState(last.index)
 
 	o.mu.Lock()
 	defer o.mu.Unlock()
@@ -347,9 +375,9 @@ func (o *observer) apply(entries []entryID, applyEntries func()) {
 		}
 
 		// The states in the middle of a batch are unknown.
-		o.digest = nil
+		o.state = state{}
 		if entry == last {
-			o.digest = digest
+			o.state = current
 		}
 		o.advance("apply", entry)
 	}
@@ -467,7 +495,7 @@ func (m basicMethods) Restore(source io.ReadCloser) error {
 		o.recovery.Do(o.reportRecovery)
 	}
 
-	// After a failure, the library stays at its index. The next digest shows any damage to the state.
+	// After a failure, the library stays at its index. The next report shows any damage to the state.
 	if err := o.fsm.Restore(source); err != nil {
 		return err
 	}
@@ -482,13 +510,13 @@ func (m basicMethods) Restore(source io.ReadCloser) error {
 	}
 
 	o.noteKnownBugs(meta.Index)
-	digest := o.hashState(meta.Index)
+	current := o.readState(meta.Index)
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.applied > o.replaced {
 		o.replaced = o.applied
 	}
-	o.digest = digest
+	o.state = current
 	o.replayEnd = 0
 	o.advance("snapshot_installed", entryID{meta.Index, meta.Term})
 	return nil

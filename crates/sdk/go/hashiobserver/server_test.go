@@ -86,6 +86,9 @@ const (
 	pauses            = "--set=node.pauses=2"
 )
 
+// knownMiscount lists a bug in one field of a table.
+const knownMiscount = "--known-failures=known-miscount.toml"
+
 // TestServiceInSquall runs correct and incorrect variations of the service in testdata/server.
 func TestServiceInSquall(t *testing.T) {
 	tests := []struct {
@@ -112,6 +115,9 @@ func TestServiceInSquall(t *testing.T) {
 		{"merges-snapshot", "lag.toml", []string{frequentSnapshots}, "snapshot-prefix/differs", long},
 		{"persists-live-state", "lag.toml", []string{frequentSnapshots, pauses}, "snapshot-prefix/differs", short},
 		{"trusts-applied-index", "lag.toml", []string{pauses}, "linearizable/stale-read", long},
+
+		{"tables", "lag.toml", []string{frequentSnapshots}, "PASS", long},
+		{"tables miscounts loses-key", "lag.toml", []string{knownMiscount}, "FAIL  convergence/diverged#writes.Key", short},
 	}
 
 	// The variations are a setting, so that all tests share one trial.

@@ -54,6 +54,10 @@ func TestLoopsInSquall(t *testing.T) {
 		{release36, "convention", "never-syncs", "power-failure", failed, "spec/sync-skipped", long},
 		{release36, "convention", "diverges", "leader-crash", failed, "state-machine-safety", long},
 
+		// One of the two bugs is a known failure.
+		{release37, "convention", "tables", "leader-crash", passed, "PASS", long},
+		{release37, "convention", "tables-with-two-bugs", "leader-crash", failed, "FAIL  convergence/diverged#writes.Key", long},
+
 		{release37, "convention", "appends-only-entries", "leader-crash", setupError, "SquallPersisted", short},
 		{release37, "calls", "appends-only-entries", "leader-crash", passed, "PASS", long},
 	} {
@@ -66,7 +70,8 @@ func TestLoopsInSquall(t *testing.T) {
 			build(t, dir, "-tags="+test.tag)
 			writeFile(t, dir, "server.toml", strings.Replace(readFile(t, dir, "server.toml"), "VARIANT", test.variant, 1))
 
-			run := exec.Command(squall, "run", test.scenario, "--seed=1", "--no-verify", "--sut=server:server.toml")
+			run := exec.Command(squall, "run", test.scenario, "--seed=1", "--no-verify", "--sut=server:server.toml",
+				"--known-failures=known-failures.toml")
 			run.Dir = dir
 			output, err := run.CombinedOutput()
 			if run.ProcessState.ExitCode() != test.exitCode || !strings.Contains(string(output), test.output) {

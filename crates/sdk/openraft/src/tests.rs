@@ -22,7 +22,7 @@ fn recovered(terms: &[u64], applied: Position<u64>, config: u64) -> Recovered<u6
         members: (index == 4).then(|| voters(&[1])),
     });
     let config = Config { index: config, members: voters(&[1, 2]) };
-    let machine = MachineState { applied, config, digest: None };
+    let machine = MachineState { applied, config, contents: None.into() };
     let entries = entries.collect();
     Recovered { ballot: Ballot::NONE, commit: 0, purged: position(2, 2), entries, machine }
 }
@@ -71,7 +71,9 @@ impl Sink<u64> for &mut Vec<String> {
             Event::Recovered { state, .. } => format!("recovered after {}", state.purged.index),
             Event::Conf(config) => format!("conf {} {:?}", config.index, config.members.voters),
             Event::Persisted { last_index, .. } => format!("persisted {last_index}"),
-            Event::Apply { position, digest } => format!("apply {} {digest:?}", position.index),
+            Event::Apply { position, contents } => {
+                format!("apply {} {:?}", position.index, contents.digest)
+            }
             Event::SnapshotTaken(last) => format!("snapshot {}", last.index),
             Event::Compact { first_index } => format!("compact {first_index}"),
             _ => return,
@@ -120,7 +122,7 @@ fn snapshot_of_an_unfinished_batch_is_reported_after_it() {
         node.snapshot_taken(position(2, 3));
         // No batch explains this one, so Squall must see that it is ahead.
         node.snapshot_taken(position(2, 5));
-        node.applied(&[position(2, 3), position(2, 4)], Some(7));
+        node.applied(&[position(2, 3), position(2, 4)], Some(7).into());
     });
     assert_eq!(events[3..], ["snapshot 5", "apply 3 None", "apply 4 Some(7)", "snapshot 3"]);
 }
@@ -131,7 +133,7 @@ fn purge_is_reported_after_the_unfinished_batch_only_if_a_snapshot_covers_it() {
         node.begin_apply(3);
         node.snapshot_taken(position(2, 3));
         node.purge(position(2, 3));
-        node.applied(&[position(2, 3)], None);
+        node.applied(&[position(2, 3)], None.into());
     });
     assert_eq!(covered[3..], ["apply 3 None", "snapshot 3", "compact 4"]);
 
@@ -182,7 +184,7 @@ fn late_commit_of_an_inherited_entry_waits_for_the_leaders_own_or_its_step_down(
         let start = std::fs::read_to_string(file.path()).unwrap().len();
 
         reporter.commit_late(3);
-        reporter.track(|tracker| tracker.applied(&[position(2, 3)], None));
+        reporter.track(|tracker| tracker.applied(&[position(2, 3)], None.into()));
         reporter.track(|tracker| tracker.vote_saved());
         next(&reporter);
 

@@ -158,7 +158,7 @@ impl State {
             applied: Some(self.applied()),
             first_index: Some(self.raft.base.index + 1),
             last_index: Some(self.raft.last_index()),
-            digest: self.raft.machine.digest,
+            digest: self.raft.machine.contents.digest,
             voters,
             outgoing,
             learners,
@@ -309,7 +309,11 @@ impl Sink<NodeId> for Node {
                 first_index: state.purged.index + 1,
                 base_term: reported_term(state.purged.term),
                 snapshot_index: state.machine.applied.index,
-                snapshot_digest: state.machine.digest.filter(|_| state.machine.applied.index > 0),
+                snapshot_digest: state
+                    .machine
+                    .contents
+                    .digest
+                    .filter(|_| state.machine.applied.index > 0),
             },
             Event::Role { role, term, leader, .. } => RaftEvent::Role {
                 role: reported_role(role),
@@ -340,8 +344,8 @@ impl Sink<NodeId> for Node {
                 last_index,
             },
             Event::Commit { index } => RaftEvent::Commit { index },
-            Event::Apply { position: &Position { index, term }, digest } => {
-                RaftEvent::Apply { index, term: Some(reported_term(term)), digest }
+            Event::Apply { position: &Position { index, term }, contents } => {
+                RaftEvent::Apply { index, term: Some(reported_term(term)), digest: contents.digest }
             }
             Event::Conf(config) => {
                 let ClusterConfig { voters, outgoing, learners } = cluster_config(&config.members);
@@ -353,7 +357,7 @@ impl Sink<NodeId> for Node {
             Event::SnapshotInstalled(machine) => RaftEvent::SnapshotInstalled {
                 index: machine.applied.index,
                 term: Some(reported_term(machine.applied.term)),
-                digest: machine.digest,
+                digest: machine.contents.digest,
             },
             Event::Compact { first_index } => RaftEvent::Compact { first_index },
         });

@@ -109,7 +109,7 @@ impl<F: FnMut(RaftEvent) + Send> Sink for Emitter<F> {
                 RaftEvent::Persisted { term, vote, commit: 0, last_index }
             }
             Event::Commit { index } => RaftEvent::Commit { index },
-            Event::Apply { index, term, digest } => {
+            Event::Apply { index, term, digest, .. } => {
                 RaftEvent::Apply { index, term: Some(term), digest }
             }
             Event::Conf { index, members } => RaftEvent::Conf {

@@ -17,7 +17,7 @@ mod summary;
 mod tests;
 
 pub use in_process::{observe, StatusHandle, RAFT_EVENTS};
-pub use observer::{digest, Observer, StateDigest};
+pub use observer::{digest, tables, Observer, StateDigest};
 pub use raft::eraftpb::Message;
 pub use raft::{RawNode, Storage};
 pub use summary::summarize;

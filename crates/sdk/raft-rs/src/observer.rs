@@ -65,7 +65,7 @@ impl Observer {
         sink: impl Sink + 'static,
     ) -> Self {
         let mut tracker = Tracker::new(&node.raft, Box::new(sink));
-        tracker.report_recovery(&node.raft, digest.compute());
+        tracker.report_recovery(&node.raft, &digest.describe());
         tracker.sink.flush();
         Observer(Some(Arc::new(Mutex::new(tracker))))
     }
@@ -103,7 +103,7 @@ impl Observer {
         self.track(|tracker| {
             // `advance` may have committed the entry since the last `Ready`.
             tracker.report_commit_up_to(&node.raft, entry.index);
-            tracker.report_applied(entry, digest.compute());
+            tracker.report_applied(entry, &digest.describe());
 
             let is_change = entry.get_entry_type() != EntryType::EntryNormal;
             tracker.report_members(&node.raft, is_change.then_some(entry.index));
@@ -113,7 +113,7 @@ impl Observer {
     /// Does the same as [`on_applied`](Self::on_applied), on a thread that doesn't have the node. The
     /// `Ready` loop must then call [`on_advanced`](Self::on_advanced).
     pub fn on_applied_elsewhere(&self, entry: &Entry, digest: impl StateDigest) {
-        self.track(|tracker| tracker.report_applied(entry, digest.compute()));
+        self.track(|tracker| tracker.report_applied(entry, &digest.describe()));
     }
 
     /// Reports the commit index. Call this after `RawNode::advance` or `advance_append`, before doing
@@ -161,14 +161,53 @@ impl fmt::Debug for Observer {
     }
 }
 
-/// A hash of the whole state machine, with which Squall notices at once if two replicas diverge.
+/// A description of the whole state machine, with which Squall notices if two replicas diverge.
 ///
-/// Pass a closure such as `|| digest(&state)`, which is only called under Squall, or `None`.
-/// If the state may be unreadable, as a database is after a disk error, the closure can return an
-/// `Option`.
+/// Pass [`tables`], so that Squall can say what differs. The alternatives are a closure that returns a
+/// hash, such as `|| digest(&state)`, and `None`. A closure is only called under Squall. If the state
+/// may be unreadable, as a database is after a disk error, it can return an `Option`.
 pub trait StateDigest {
     /// Returns the hash, if there is one.
     fn compute(self) -> Option<u64>;
+
+    #[doc(hidden)]
+    fn describe(self) -> State
+    where
+        Self: Sized,
+    {
+        State { digest: self.compute(), tables: None }
+    }
+}
+
+/// The application's description of its state machine.
+#[derive(Debug)]
+pub struct State {
+    digest: Option<u64>,
+    /// The JSON that `digest` is the hash of, if the application has offered it.
+    tables: Option<String>,
+}
+
+/// Describes the state machine as JSON of the shape table, row key, row, which Squall compares field by
+/// field. Replace a large table, such as the clients' keys, with its [`digest`]:
+///
+/// ```ignore
+/// tables(|| json!({ "keys": digest(&state.keys), "users": state.users }).to_string())
+/// ```
+pub fn tables<T: Into<Option<String>>>(to_json: impl FnOnce() -> T) -> impl StateDigest {
+    Tables(|| to_json().into())
+}
+
+struct Tables<F>(F);
+
+impl<F: FnOnce() -> Option<String>> StateDigest for Tables<F> {
+    fn compute(self) -> Option<u64> {
+        self.describe().digest
+    }
+
+    fn describe(self) -> State {
+        let tables = (self.0)();
+        State { digest: tables.as_ref().map(digest), tables }
+    }
 }
 
 impl StateDigest for Option<u64> {
@@ -208,7 +247,7 @@ pub fn digest(value: &(impl Hash + ?Sized)) -> u64 {
 /// A step of a node. The page "Raft events" in Squall's book describes the fields.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Event<'a> {
-    Recovered(Recovered),
+    Recovered(Recovered<'a>),
     Role {
         role: StateRole,
         term: u64,
@@ -234,6 +273,7 @@ pub(crate) enum Event<'a> {
         index: u64,
         term: u64,
         digest: Option<u64>,
+        tables: Option<&'a str>,
     },
     Conf {
         index: Option<u64>,
@@ -258,7 +298,7 @@ pub(crate) enum Event<'a> {
 
 /// The state with which a node starts.
 #[derive(Clone, Copy, Debug)]
-pub(crate) struct Recovered {
+pub(crate) struct Recovered<'a> {
     pub(crate) id: u64,
     pub(crate) term: u64,
     pub(crate) vote: u64,
@@ -267,6 +307,7 @@ pub(crate) struct Recovered {
     pub(crate) base_term: u64,
     pub(crate) applied: u64,
     pub(crate) digest: Option<u64>,
+    tables: Option<&'a str>,
 }
 
 /// The members of a configuration, in ascending order.
@@ -388,7 +429,7 @@ impl Tracker {
         self.log.get(usize::try_from(offset).ok()?).copied()
     }
 
-    fn report_recovery<S: Storage>(&mut self, raft: &Raft<S>, digest: Option<u64>) {
+    fn report_recovery<S: Storage>(&mut self, raft: &Raft<S>, state: &State) {
         let first_index = self.first_index;
         self.sink.report(Event::Recovered(Recovered {
             id: raft.id,
@@ -398,7 +439,8 @@ impl Tracker {
             first_index,
             base_term: raft.raft_log.term(first_index - 1).unwrap_or(0),
             applied: self.applied,
-            digest,
+            digest: state.digest,
+            tables: state.tables.as_deref(),
         }));
 
         match raft.raft_log.entries(first_index, None, GetEntriesContext::empty(false)) {
@@ -539,7 +581,7 @@ impl Tracker {
         }
     }
 
-    fn report_applied(&mut self, entry: &Entry, digest: Option<u64>) {
+    fn report_applied(&mut self, entry: &Entry, state: &State) {
         // A leader's snapshot is reported with its `Ready`. Another thread may then still be busy with
         // older entries, or with an older snapshot. The newest is about to replace their result, so
         // such an entry is only reported if it is out of order. For example, after the snapshots at 10
@@ -551,7 +593,12 @@ impl Tracker {
         let is_in_order = entry.index == previous + 1;
         let is_overtaken = !self.unrestored.is_empty();
         if !(is_in_order && is_overtaken) {
-            self.sink.report(Event::Apply { index: entry.index, term: entry.term, digest });
+            self.sink.report(Event::Apply {
+                index: entry.index,
+                term: entry.term,
+                digest: state.digest,
+                tables: state.tables.as_deref(),
+            });
         }
     }
 
@@ -708,8 +755,9 @@ fn to_json(event: Event<'_>) -> String {
             ("persisted", format!(r#""term":{term},"vote":{vote},"commit":0,"last_index":{last}"#))
         }
         Event::Commit { index } => ("commit", format!(r#""index":{index}"#)),
-        Event::Apply { index, term, digest } => {
-            ("apply", format!(r#""index":{index},"term":{term},"digest":{}"#, or_null(digest)))
+        Event::Apply { index, term, digest, tables } => {
+            let state = state_field("digest", digest, tables);
+            ("apply", format!(r#""index":{index},"term":{term},{state}"#))
         }
         // The index can't be trusted. Many servers restart with members that are newer than their
         // state machine, or join with a list of peers, and then replay the older changes on top.
@@ -730,12 +778,24 @@ fn to_json(event: Event<'_>) -> String {
     format!(r#"{{"raft":{{"{kind}":{{{fields}}}}}}}"#)
 }
 
-fn recovered_fields(state: Recovered) -> String {
-    let Recovered { id, term, vote, commit, first_index, base_term, applied, digest } = state;
-    let digest = or_null(digest.filter(|_| applied > 0));
+fn recovered_fields(state: Recovered<'_>) -> String {
+    let Recovered { id, term, vote, commit, first_index, base_term, applied, digest, tables } =
+        state;
+    let machine = match applied {
+        0 => state_field("snapshot_digest", None, None),
+        _ => state_field("snapshot_digest", digest, tables),
+    };
     let node = format!(r#""id":{id},"term":{term},"vote":{vote},"commit":{commit}"#);
     let log = format!(r#""first_index":{first_index},"base_term":{base_term}"#);
-    format!(r#"{node},{log},"snapshot_index":{applied},"snapshot_digest":{digest}"#)
+    format!(r#"{node},{log},"snapshot_index":{applied},{machine}"#)
+}
+
+/// Formats a state's `tables` on one line, or else its `digest` under `digest_key`.
+fn state_field(digest_key: &str, digest: Option<u64>, tables: Option<&str>) -> String {
+    match tables {
+        Some(tables) => format!(r#""state":{}"#, tables.replace('\n', " ")),
+        None => format!(r#""{digest_key}":{}"#, or_null(digest)),
+    }
 }
 
 fn assertion(name: &str, problem: &str) -> String {

@@ -94,7 +94,8 @@ impl Observed {
         let mut reported = Vec::new();
         for &index in indexes {
             self.observer.on_applied_elsewhere(&Entry { index, ..Entry::default() }, None);
-            if self.take_events() == [format!("Apply {{ index: {index}, term: 0, digest: None }}")]
+            if self.take_events()
+                == [format!("Apply {{ index: {index}, term: 0, digest: None, tables: None }}")]
             {
                 reported.push(index);
             }
@@ -113,6 +114,7 @@ fn observer_outside_squall_does_not_compute_a_digest() {
     let Observed { node, .. } = Observed::new(&[1]);
     let observer = Observer::start(&node, || -> u64 { unreachable!() });
     observer.on_applied(&node, &Entry::default(), || -> u64 { unreachable!() });
+    observer.on_applied(&node, &Entry::default(), crate::tables(|| -> String { unreachable!() }));
     assert_eq!(format!("{observer:?}"), "Observer { is_active: false }");
 }
 

@@ -24,11 +24,13 @@
 //!
 //! With `reversed-ids`, the IDs have an order that the observer can't derive.
 //! With `join`, the node waits to be added. With `two-groups`, it also observes an idle group.
+//! [`stats`] has the options for a state with tables.
 
 #![allow(clippy::disallowed_types, clippy::disallowed_methods, clippy::result_large_err)]
 
 #[path = "../../../../sdk/openraft/src/observer/v0_9.rs"]
 mod squall_observer;
+mod stats;
 mod store;
 mod wire;
 
@@ -50,6 +52,7 @@ use openraft::{BasicNode, ChangeMembers, Config, RaftNetwork, RaftNetworkFactory
 use serde::{Deserialize, Serialize};
 
 use squall_observer::{Observer, digest};
+use stats::to_json;
 use store::{LogStore, StateMachine};
 use wire::{Peer, encode};
 
@@ -61,6 +64,11 @@ type RpcResult<T, E = RaftError<Id>> = std::result::Result<T, RPCError<Id, Basic
 
 fn has_option(name: &str) -> bool {
     std::env::args().skip(3).any(|option| option == name)
+}
+
+/// Returns the hash of the state, unless the fixture reports it as tables.
+fn to_digest(values: &BTreeMap<String, String>) -> Option<u64> {
+    (!has_option("tables")).then(|| digest(values))
 }
 
 /// A node ID whose order differs from those of its text and of Squall's IDs.
@@ -217,7 +225,8 @@ async fn run(address: &str, founders: &str) -> Result {
     let reader = machine.clone();
     let (config, log, machine) = Observer::new(id, config, log, machine)
         .group("values")
-        .digest(|machine| Box::pin(async { digest(&machine.lock().values) }))
+        .tables(|machine| Box::pin(async { to_json(&machine.lock().values) }))
+        .digest(|machine| Box::pin(async { to_digest(&machine.lock().values) }))
         .entry_digest(|entry| match &entry.payload {
             openraft::EntryPayload::Normal(command) => digest(command),
             _ => 0,

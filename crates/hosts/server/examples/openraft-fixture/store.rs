@@ -16,7 +16,7 @@ use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 
 use crate::wire::encode;
-use crate::{Id, Types, has_option};
+use crate::{Id, Types, has_option, stats};
 
 type Result<T = ()> = std::result::Result<T, StorageError<Id>>;
 type Members = StoredMembership<Id, BasicNode>;
@@ -210,7 +210,10 @@ impl RaftStateMachine<Types> for StateMachine {
             state.applied = Some(entry.log_id);
             match entry.payload {
                 EntryPayload::Blank => {}
-                EntryPayload::Normal((key, value)) => drop(state.values.insert(key, value)),
+                EntryPayload::Normal((key, value)) => {
+                    stats::record_write(&mut state.values, &key);
+                    state.values.insert(key, value);
+                }
                 EntryPayload::Membership(members) => {
                     state.members = Members::new(state.applied, members);
                 }

@@ -3,6 +3,7 @@
 use squall_system::{RaftEvent, RaftEventKind, RaftTerm};
 use squall_trace::{EventKind, Exemption, Status, Verdict};
 
+use super::states::{KNOWN_COUNT, assert_known_field_hides_no_other};
 use super::{Run, example_path, load, run};
 use crate::Server;
 
@@ -125,6 +126,13 @@ fn mistakes_in_the_storage_are_found() {
         let found = labels(&run_cluster(option, 1, FAULTS));
         assert!(found.iter().any(|label| label.contains(expected)), "{option}: {found:?}");
     }
+}
+
+#[test]
+fn known_difference_in_one_field_does_not_hide_another() {
+    assert_known_field_hides_no_other(|options| {
+        run_cluster(options, 1, &format!("{FAULTS}{KNOWN_COUNT}"))
+    });
 }
 
 #[test]

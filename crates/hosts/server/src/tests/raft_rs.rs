@@ -4,6 +4,7 @@ use squall_system::{RaftEvent, RaftEventKind};
 use squall_trace::{EventKind, HealthCheck, HealthResult, Verdict};
 
 use super::basic::run_basic;
+use super::states::{KNOWN_COUNT, assert_known_field_hides_no_other};
 use super::{Run, example_path, load, run, simulate, swarm_plans};
 use crate::Server;
 
@@ -44,9 +45,10 @@ const SETTINGS: [(&str, &str); 9] = [
     ("limits.recovery-deadline", "5s"),
 ];
 
-fn server(option: &str, keys: &str) -> Server {
+fn server(options: &str, keys: &str) -> Server {
+    let options = options.replace(' ', "', '");
     let program = example_path("raft-rs-fixture");
-    let command = format!("command = ['{program}', '{{ip}}', '{{cluster}}', '{option}']");
+    let command = format!("command = ['{program}', '{{ip}}', '{{cluster}}', '{options}']");
     load(&format!("{command}{DESCRIPTION}{keys}")).unwrap_or_else(|error| panic!("{error}"))
 }
 
@@ -151,6 +153,13 @@ fn mistakes_in_the_loop_and_the_storage_are_found() {
         });
         assert!(is_found, "{option}: {found:?}");
     }
+}
+
+#[test]
+fn known_difference_in_one_field_does_not_hide_another() {
+    assert_known_field_hides_no_other(|options| {
+        run_cluster(options, 1, &format!("{FAULTS}{KNOWN_COUNT}"))
+    });
 }
 
 #[test]

@@ -316,8 +316,8 @@ func (o *squallObserver) persisted(saved interface{}) {
 	o.reportWrite(squallWriteOf(&ready))
 }
 
-// appliedEntry implements SquallApplied.
-func (o *squallObserver) appliedEntry(index uint64, state []byte) {
+// appliedEntry implements SquallApplied and SquallAppliedTables. At least one of state and tables is nil.
+func (o *squallObserver) appliedEntry(index uint64, state, tables []byte) {
 	if o == nil {
 		return
 	}
@@ -340,10 +340,14 @@ func (o *squallObserver) appliedEntry(index uint64, state []byte) {
 		return
 	}
 
-	if state == nil {
-		o.report("apply", `"index":%d`, index)
-	} else {
+	switch {
+	case len(tables) > 0:
+		// An event is one line.
+		o.report("apply", `"index":%d,"state":%s`, index, strings.ReplaceAll(string(tables), "\n", " "))
+	case state != nil:
 		o.report("apply", `"index":%d,"digest":%d`, index, crc32.ChecksumIEEE(state))
+	default:
+		o.report("apply", `"index":%d`, index)
 	}
 	o.flush()
 }
@@ -537,11 +541,21 @@ func (c *Config) SquallGroup(name string) { c.squallGroup = name }
 // SquallPersisted reports that a Ready or a MsgStorageAppend is durable.
 func (rn *RawNode) SquallPersisted(saved interface{}) { rn.raft.raftLog.squall.persisted(saved) }
 
-// SquallApplied reports that the state machine has applied an entry. Unless state is nil, it must
-// be the same on every node that has applied that entry.
+// SquallAppliedTables reports that the state machine has applied an entry. Unless tables is nil, it is
+// all replicated state as JSON of the shape table, row key, row, which Squall compares field by field.
+func (rn *RawNode) SquallAppliedTables(index uint64, tables []byte) {
+	rn.raft.raftLog.squall.appliedEntry(index, nil, tables)
+}
+
+// SquallApplied is like SquallAppliedTables, but the state is only compared as a whole. It may have any
+// encoding that is the same on every node.
 func (rn *RawNode) SquallApplied(index uint64, state []byte) {
-	rn.raft.raftLog.squall.appliedEntry(index, state)
+	rn.raft.raftLog.squall.appliedEntry(index, state, nil)
 }
 
 func (n *node) SquallPersisted(saved interface{})        { n.rn.SquallPersisted(saved) }
 func (n *node) SquallApplied(index uint64, state []byte) { n.rn.SquallApplied(index, state) }
+
+func (n *node) SquallAppliedTables(index uint64, tables []byte) {
+	n.rn.SquallAppliedTables(index, tables)
+}

@@ -120,7 +120,21 @@ pub(crate) struct Entry<N> {
 pub(crate) struct MachineState<N> {
     pub(crate) applied: Position<N>,
     pub(crate) config: Config<N>,
+    pub(crate) contents: Contents,
+}
+
+/// The application's description of its state machine. It is empty if the state is unknown.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Contents {
     pub(crate) digest: Option<u64>,
+    /// JSON of the shape table, row key, row.
+    pub(crate) tables: Option<String>,
+}
+
+impl From<Option<u64>> for Contents {
+    fn from(digest: Option<u64>) -> Self {
+        Contents { digest, tables: None }
+    }
 }
 
 /// The state that a node recovers from storage at startup.
@@ -208,7 +222,7 @@ pub(crate) enum Event<'a, N> {
     Truncate { from: u64 },
     Persisted { ballot: &'a Ballot<N>, last_index: u64 },
     Commit { index: u64 },
-    Apply { position: &'a Position<N>, digest: Option<u64> },
+    Apply { position: &'a Position<N>, contents: &'a Contents },
     Conf(&'a Config<N>),
     SnapshotTaken(&'a Position<N>),
     SnapshotInstalled(&'a MachineState<N>),
@@ -443,21 +457,21 @@ impl<N: Clone + Ord, S: Sink<N>> Tracker<N, S> {
         self.applying = index;
     }
 
-    /// Records that the state machine has applied a batch of entries. `digest` is the hash of its
-    /// state after the last entry.
-    pub(crate) fn applied(&mut self, batch: &[Position<N>], digest: Option<u64>) {
-        let Some(last) = batch.last() else { return };
-        for position in batch {
-            let digest = digest.filter(|_| position.index == last.index);
-            self.sink.report(Event::Apply { position, digest });
+    /// Records that the state machine has applied a batch of entries, and has these `contents` after
+    /// the last one.
+    pub(crate) fn applied(&mut self, batch: &[Position<N>], contents: Contents) {
+        let Some((last, others)) = batch.split_last() else { return };
+        for position in others {
+            self.sink.report(Event::Apply { position, contents: &Contents::default() });
         }
+        self.sink.report(Event::Apply { position: last, contents: &contents });
 
         let configs = self.unapplied_configs().take_while(|config| config.index <= last.index);
         if let Some(config) = configs.last() {
             self.machine.config = config;
         }
         self.machine.applied = last.clone();
-        self.machine.digest = digest;
+        self.machine.contents = contents;
         self.report_early_snapshot();
     }
 
@@ -747,7 +761,7 @@ fn to_json<N: Hash + Display>(event: Event<'_, N>) -> (&'static str, String) {
                 (None, true) => "empty",
                 (None, false) => "command",
             };
-            let fields = position_fields(&entry.position, Some(entry.digest));
+            let fields = position_fields(&entry.position, &Some(entry.digest).into());
             ("append", format!(r#"{fields},"kind":"{kind}""#))
         }
         Event::Truncate { from } => ("truncate", format!(r#""from":{from}"#)),
@@ -757,7 +771,7 @@ fn to_json<N: Hash + Display>(event: Event<'_, N>) -> (&'static str, String) {
             ("persisted", format!(r#"{vote},"commit":0,"last_index":{last_index}"#))
         }
         Event::Commit { index } => ("commit", format!(r#""index":{index}"#)),
-        Event::Apply { position, digest } => ("apply", position_fields(position, digest)),
+        Event::Apply { position, contents } => ("apply", position_fields(position, contents)),
         Event::Conf(Config { index, members }) => {
             let list = |ids: &[N]| ids.iter().map(quoted).collect::<Vec<_>>().join(",");
             let voters = list(&members.voters);
@@ -767,9 +781,11 @@ fn to_json<N: Hash + Display>(event: Event<'_, N>) -> (&'static str, String) {
                 format!(r#""voters":[{voters}],"outgoing":[{outgoing}],"learners":[{learners}]"#);
             ("conf", format!(r#""index":{index},{all}"#))
         }
-        Event::SnapshotTaken(last) => ("snapshot_taken", position_fields(last, None)),
+        Event::SnapshotTaken(last) => {
+            ("snapshot_taken", position_fields(last, &Contents::default()))
+        }
         Event::SnapshotInstalled(machine) => {
-            ("snapshot_installed", position_fields(&machine.applied, machine.digest))
+            ("snapshot_installed", position_fields(&machine.applied, &machine.contents))
         }
         Event::Compact { first_index } => ("compact", format!(r#""first_index":{first_index}"#)),
     }
@@ -778,13 +794,14 @@ fn to_json<N: Hash + Display>(event: Event<'_, N>) -> (&'static str, String) {
 fn recovered_fields<N: Hash + Display>(id: &N, state: &Recovered<N>) -> String {
     let Recovered { ballot, commit, purged, machine, .. } = state;
     let applied = machine.applied.index;
-    let digest = or_null(machine.digest.filter(|_| applied > 0));
+    let contents = if applied > 0 { &machine.contents } else { &Contents::default() };
+    let contents = contents_fields("snapshot_digest", contents);
 
     let node = format!(r#""id":{},"sort_key":"{}""#, quoted(id), sort_key(id));
     let vote = ballot_fields(ballot);
     let log =
         format!(r#""first_index":{},"base_term":{}"#, purged.index + 1, term_json(&purged.term));
-    let machine = format!(r#""snapshot_index":{applied},"snapshot_digest":{digest}"#);
+    let machine = format!(r#""snapshot_index":{applied},{contents}"#);
     format!(r#"{node},{vote},"commit":{commit},{log},{machine}"#)
 }
 
@@ -795,9 +812,18 @@ fn ballot_fields<N: Display>(ballot: &Ballot<N>) -> String {
 
 fn position_fields<N: Display>(
     Position { term, index }: &Position<N>,
-    digest: Option<u64>,
+    contents: &Contents,
 ) -> String {
-    format!(r#""index":{index},"term":{},"digest":{}"#, term_json(term), or_null(digest))
+    format!(r#""index":{index},"term":{},{}"#, term_json(term), contents_fields("digest", contents))
+}
+
+/// Formats the digest under `digest_key`, and any tables on the same line.
+fn contents_fields(digest_key: &str, contents: &Contents) -> String {
+    let digest = format!(r#""{digest_key}":{}"#, or_null(contents.digest));
+    match &contents.tables {
+        Some(tables) => format!(r#"{digest},"state":{}"#, tables.replace('\n', " ")),
+        None => digest,
+    }
 }
 
 fn term_json<N: Display>(term: &Term<N>) -> String {

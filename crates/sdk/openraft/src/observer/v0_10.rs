@@ -39,7 +39,7 @@ use library::{
 
 #[allow(unused_imports, reason = "a digest is optional")]
 pub use tracker::digest;
-use tracker::{Ballot, EventFile, MachineState, Members, Position, Recovered, Reporter, Term};
+use tracker::{Ballot, Contents, EventFile, MachineState, Members, Position, Recovered, Reporter, Term};
 
 /// An openraft type configuration with the default memberships, whose quorums are majorities.
 pub trait Types: RaftTypeConfig<Membership = MembershipOf<Self>> {}
@@ -47,7 +47,7 @@ pub trait Types: RaftTypeConfig<Membership = MembershipOf<Self>> {}
 impl<C: RaftTypeConfig<Membership = MembershipOf<C>>> Types for C {}
 
 type MembershipOf<C> = Membership<<C as RaftTypeConfig>::NodeId, <C as RaftTypeConfig>::Node>;
-type StateDigest<M> = Box<dyn Fn(&M) -> BoxFuture<'_, Option<u64>> + Send + Sync>;
+type StateReader<M, T> = Box<dyn Fn(&M) -> BoxFuture<'_, Option<T>> + Send + Sync>;
 
 /// Wraps a node's log storage and state machine. Use it directly before `Raft::new`:
 ///
@@ -67,15 +67,36 @@ impl<C: Types, L: RaftLogStorage<C>, M: RaftStateMachine<C>> Observer<C, L, M> {
     /// Takes the arguments of `Raft::new`, except for the network.
     pub fn new(id: C::NodeId, config: impl Into<Arc<Config>>, log: L, machine: M) -> Self {
         let log = Log { inner: log, reporter: Reporter::INACTIVE, digest: |_| 0 };
-        let machine = StateMachine { inner: machine, reporter: Reporter::INACTIVE, digest: None };
+        let machine = StateMachine { inner: machine, reporter: Reporter::INACTIVE, tables: None, digest: None };
         Observer { id, config: config.into(), group: None, log, machine }
     }
 
-    /// Sets a function that hashes all replicated state, as in
-    /// `|machine| Box::pin(async { digest(&*machine.data.read().await) })`.
+    /// Sets a function that returns all replicated state as JSON of the shape table, row key, row, which
+    /// Squall compares field by field. Replace a large table, such as the clients' keys, with its hash:
+    ///
+    /// ```ignore
+    /// .tables(|machine| Box::pin(async {
+    ///     let data = machine.data.read().await;
+    ///     json!({ "keys": digest(&data.keys), "users": data.users }).to_string()
+    /// }))
+    /// ```
     ///
     /// It is only called under Squall: at the start, and after each batch of entries or snapshot.
     /// If the state may be unreadable, as a database is after a disk error, return an `Option`.
+    pub fn tables<F, T>(mut self, tables: F) -> Self
+    where
+        F: Fn(&M) -> BoxFuture<'_, T> + Send + Sync + 'static,
+        T: Into<Option<String>> + 'static,
+    {
+        self.machine.tables = Some(Box::new(move |machine| {
+            let future = tables(machine);
+            Box::pin(async { future.await.into() })
+        }));
+        self
+    }
+
+    /// Like [`tables`](Self::tables), but the function returns a hash, so that the state is only
+    /// compared as a whole. Use one or the other.
     pub fn digest<F, D>(mut self, digest: F) -> Self
     where
         F: Fn(&M) -> BoxFuture<'_, D> + Send + Sync + 'static,
@@ -255,7 +276,8 @@ impl<C: Types, L: RaftLogStorage<C>> RaftLogStorage<C> for Log<C, L> {
 pub struct StateMachine<C: RaftTypeConfig, M> {
     inner: M,
     reporter: Reporter<C::NodeId>,
-    digest: Option<StateDigest<M>>,
+    tables: Option<StateReader<M, String>>,
+    digest: Option<StateReader<M, u64>>,
 }
 
 impl<C: Types, M> Deref for StateMachine<C, M> {
@@ -284,8 +306,15 @@ impl<C: Types, M: RaftStateMachine<C>> StateMachine<C, M> {
         Ok(())
     }
 
-    async fn state_digest(&self) -> Option<u64> {
-        self.digest.as_ref()?(&self.inner).await
+    async fn contents(&self) -> Contents {
+        let mut contents = Contents::default();
+        if let Some(tables) = &self.tables {
+            contents.tables = tables(&self.inner).await;
+        }
+        if let Some(digest) = &self.digest {
+            contents.digest = digest(&self.inner).await;
+        }
+        contents
     }
 
     async fn describe(
@@ -293,10 +322,10 @@ impl<C: Types, M: RaftStateMachine<C>> StateMachine<C, M> {
         applied: &Option<LogIdOf<C>>,
         membership: &StoredMembershipOf<C>,
     ) -> MachineState<C::NodeId> {
-        let digest = self.state_digest().await;
+        let contents = self.contents().await;
         let index = membership.log_id().next_index();
         let config = tracker::Config { index, members: members::<C>(membership.membership()) };
-        MachineState { applied: position::<C>(applied.as_ref()), config, digest }
+        MachineState { applied: position::<C>(applied.as_ref()), config, contents }
     }
 }
 
@@ -320,8 +349,8 @@ impl<C: Types, M: RaftStateMachine<C>> RaftStateMachine<C> for StateMachine<C, M
         let entries = Batch::<C, S> { entries, reporter: &self.reporter, taken: &mut batch };
         self.inner.apply(entries).await?;
 
-        let digest = self.state_digest().await;
-        self.reporter.track(|tracker| tracker.applied(&batch, digest));
+        let contents = self.contents().await;
+        self.reporter.track(|tracker| tracker.applied(&batch, contents));
         self.read_back_snapshot().await?;
         Ok(())
     }

@@ -79,5 +79,5 @@ pub(super) fn machine_state<C: SupportedTypes>(
 ) -> MachineState {
     let index = position::<C>(membership.log_id().as_ref()).index;
     let config = Config { index, members: members::<C>(membership.membership()) };
-    MachineState { applied: position::<C>(applied), config, digest }
+    MachineState { applied: position::<C>(applied), config, contents: digest.into() }
 }

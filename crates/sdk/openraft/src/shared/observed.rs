@@ -193,7 +193,7 @@ impl<A: Application> ObservedStateMachine<A> {
     /// Reports that a batch of entries has been applied, and checks that the state machine agrees.
     pub(super) async fn applied(&mut self, batch: &[Position]) -> StorageResult<()> {
         let digest = self.application.digest().await;
-        self.tracker.track(|raft| raft.applied(batch, digest));
+        self.tracker.track(|raft| raft.applied(batch, digest.into()));
 
         let Some(last) = batch.last() else { return Ok(()) };
         let (found, _) = self.inner.applied_state().await?;

@@ -2,6 +2,7 @@ package main
 
 import (
 	"encoding/json"
+	"hash/crc32"
 	"io"
 	"maps"
 	"os"
@@ -17,8 +18,15 @@ type tables struct {
 	Values map[string]string
 	// Writes counts the writes to each key, so repeating an entry changes it.
 	Writes map[string]int64
+	// LastWrite describes the most recent write.
+	LastWrite write `json:",omitzero"`
 	// Applied is the index of the last command, if the state machine keeps track of that.
 	Applied uint64
+}
+
+type write struct {
+	Key    string
+	Number int
 }
 
 func emptyTables() tables {
@@ -101,8 +109,22 @@ func (s *store) Apply(entry *raft.Log) any {
 	} else if !has("idempotent") {
 		s.Writes[key]++
 	}
+	if has("tables") {
+		s.recordWrite(key)
+	}
 	s.save()
 	return nil
+}
+
+// recordWrite updates LastWrite, with a bug for each of its fields. The caller holds the lock.
+func (s *store) recordWrite(key string) {
+	s.LastWrite.Number++
+	if has("miscounts") && os.Args[1] == "127.0.0.11" {
+		s.LastWrite.Number++
+	}
+	if !has("loses-key") || os.Args[1] != "127.0.0.12" {
+		s.LastWrite.Key = key
+	}
 }
 
 // A snapshot returns its contents.
@@ -149,6 +171,7 @@ func (s *store) Restore(source io.ReadCloser) error {
 	}
 	maps.Copy(s.Values, saved.Values)
 	maps.Copy(s.Writes, saved.Writes)
+	s.LastWrite = saved.LastWrite
 	s.Applied = saved.Applied
 	s.save()
 	return nil
@@ -175,4 +198,19 @@ func (s batchingStore) ApplyBatch(entries []*raft.Log) []any {
 		}
 	}
 	return make([]any, len(entries))
+}
+
+// A tableStore has SquallTables instead of SquallState.
+type tableStore struct {
+	raft.FSM
+	state *store
+}
+
+func (s tableStore) SquallTables(uint64) []byte {
+	s.state.mu.Lock()
+	defer s.state.mu.Unlock()
+	return must(json.MarshalIndent(map[string]any{
+		"keys":   crc32.ChecksumIEEE(must(json.Marshal(s.state.Values))),
+		"writes": map[string]write{"last": s.state.LastWrite},
+	}, "", " "))
 }

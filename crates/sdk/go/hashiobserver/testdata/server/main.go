@@ -68,6 +68,9 @@ func main() {
 	if has("batches") {
 		fsm = batchingStore{state}
 	}
+	if has("tables") {
+		fsm = tableStore{state, state}
+	}
 
 	node := must(squallobserver.NewRaft(config, fsm, logStore{logs}, stableStore{logs, snapshots}, snapshots, transport))
 	if !has("join") {

@@ -8,6 +8,7 @@ import (
 	"bytes"
 	"context"
 	"encoding/json"
+	"hash/crc32"
 	"io"
 	"log"
 	"math/rand/v2"
@@ -50,6 +51,12 @@ type command struct {
 	Value []byte
 }
 
+// A write is a row of the state machine's second table.
+type write struct {
+	Key    string
+	Number int
+}
+
 type server struct {
 	variant string
 	node    raft.Node
@@ -57,6 +64,8 @@ type server struct {
 	wal     *os.File
 	peers   []chan []byte
 	values  map[string][]byte
+	// lastWrite is not part of a snapshot, so it is only reported by variants that have none.
+	lastWrite write
 	// waiting maps the ID of a command to the channel for its result.
 	waiting sync.Map
 	// unapplied is the queue of the state machine's goroutine, in the variant "restores-slowly".
@@ -263,12 +272,37 @@ func (s *server) apply(ready raft.Ready) {
 			s.execute(convert[command](json.RawMessage(committed.Data)))
 		}
 
-		if observed, ok := s.node.(interface{ SquallApplied(uint64, []byte) }); ok {
-			observed.SquallApplied(committed.Index, must(json.Marshal(s.values)))
-		}
+		s.reportApplied(committed.Index)
 		if s.variant == "restores-slowly" && committed.Index%snapshotEntries == 0 {
 			s.compact(committed.Index)
 		}
+	}
+}
+
+func (s *server) reportApplied(index uint64) {
+	values := must(json.Marshal(s.values))
+	if !strings.HasPrefix(s.variant, "tables") {
+		if observed, ok := s.node.(interface{ SquallApplied(uint64, []byte) }); ok {
+			observed.SquallApplied(index, values)
+		}
+		return
+	}
+
+	if observed, ok := s.node.(interface{ SquallAppliedTables(uint64, []byte) }); ok {
+		tables := map[string]any{"keys": crc32.ChecksumIEEE(values), "writes": map[string]write{"last": s.lastWrite}}
+		observed.SquallAppliedTables(index, must(json.MarshalIndent(tables, "", " ")))
+	}
+}
+
+// recordWrite updates lastWrite. One variant has a bug for each of its fields.
+func (s *server) recordWrite(key string) {
+	hasBugs := s.variant == "tables-with-two-bugs"
+	s.lastWrite.Number++
+	if hasBugs && os.Args[1] == "1" {
+		s.lastWrite.Number++
+	}
+	if !hasBugs || os.Args[1] != "2" {
+		s.lastWrite.Key = key
 	}
 }
 
@@ -276,6 +310,7 @@ func (s *server) execute(c command) {
 	result, isWaiting := s.waiting.LoadAndDelete(c.ID)
 	if c.Value != nil {
 		s.values[c.Key] = c.Value
+		s.recordWrite(c.Key)
 	}
 	if isWaiting && s.variant == "diverges" {
 		s.values["last request"] = []byte(c.Key)
