@@ -4,7 +4,8 @@
 //! Every signature gets a group, because each may be a bug of its own. But one bug often has several
 //! signatures: a lost write can show as a stale read, and later as diverged replicas. A signature
 //! that has only ever occurred after another is therefore listed under that one. For example, the
-//! runs `[A, B]`, `[A, C]` and `[C]` put B under A, but leave C by itself.
+//! runs `[A, B]`, `[A, C]` and `[C]` put B under A, but leave C by itself. A signature never goes under
+//! a less serious or a known one, where a reader would overlook it.
 //!
 //! A signature gets a separate group for each set of circumstances, so that the common failures after
 //! file damage don't hide a rare one without it. Both together are called the violation's *label*.
@@ -76,9 +77,14 @@ fn group_with_examples(
     // There is only one level, so a group goes under a signature that has also occurred by itself.
     let heads =
         groups.iter().filter(|(group, earlier)| group.status == Status::New && earlier.is_empty());
-    let heads: Vec<String> = heads.map(|(group, _)| group.label()).collect();
+    let heads = Vec::from_iter(heads.map(|(group, _)| group.clone()));
     for (group, earlier) in groups.iter_mut().filter(|(group, _)| group.status == Status::New) {
-        group.after = heads.iter().find(|head| earlier.contains(*head)).cloned();
+        let is_head = |head: &&FailureGroup| {
+            earlier.contains(&head.label())
+                && severity(head) <= severity(group)
+                && head.sig.category() <= group.sig.category()
+        };
+        group.after = heads.iter().find(is_head).map(FailureGroup::label);
     }
 
     // A signature and those under it take the place of the most serious one among them.

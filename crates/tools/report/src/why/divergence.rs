@@ -5,7 +5,7 @@ use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use squall_system::{NodeSet, RaftEvent};
-use squall_trace::Event;
+use squall_trace::{CheckId, Event, EventKind, Violation};
 
 use super::fact::{Claim, Fact};
 use super::index::{Trace, node_of, node_set, raft};
@@ -32,11 +32,56 @@ fn nodes(events: &[&Event]) -> NodeSet {
     node_set(events.iter().copied().filter_map(node_of))
 }
 
+/// Returns `true` if `violation` names the table or the field in which the replicas differ.
+pub(super) fn is_about_table(violation: &Violation) -> bool {
+    violation.is_from(CheckId::Convergence)
+        && violation.signature != violation.signature.without_details()
+}
+
+/// Returns the `cited` reports of the nodes that `violation` blames, if it is about a table.
+pub(super) fn blamed_reports<'a>(violation: &Violation, cited: &[&'a Event]) -> Vec<&'a Event> {
+    let is_blamed = |event: &&Event| {
+        is_about_table(violation)
+            && reported_state(event).is_some()
+            && node_of(event).is_some_and(|node| violation.nodes.contains(&node))
+    };
+    cited.iter().copied().filter(is_blamed).collect()
+}
+
+/// Returns facts about the divergence that `violation` is about, which had happened by the event `step`.
+///
+/// Replicas can differ in a harmless way long before an unrelated bug strikes. So a divergence never
+/// explains another kind of violation, and one table never explains another.
+pub(super) fn explain(
+    trace: Trace<'_>,
+    violation: &Violation,
+    cited: &[&Event],
+    step: u64,
+) -> Vec<Fact> {
+    let has_tables = trace.0.iter().any(|event| matches!(event.kind, EventKind::StateRows { .. }));
+    if has_tables || is_about_table(violation) {
+        let mut facts = Vec::new();
+        for report in blamed_reports(violation, cited) {
+            let Some((index, _)) = reported_state(report) else { continue };
+            facts.extend(diverged_after_snapshot(trace, report, index));
+            facts.extend(diverged_after_error(trace, report, index));
+        }
+        return facts;
+    }
+
+    match violation.check_id() {
+        Some(CheckId::StateMachineSafety | CheckId::SnapshotPrefix | CheckId::Convergence) => {
+            explain_first_conflict(trace, step).unwrap_or_default()
+        }
+        _ => Vec::new(),
+    }
+}
+
 /// Returns facts about the first log index for which nodes reported different state digests, or
 /// `None` if no node had reported a diverging state by the event `step`.
 ///
 /// Reports after `step` are counted too, because they may show which state the majority has.
-pub(super) fn explain_state_divergence(trace: Trace<'_>, step: u64) -> Option<Vec<Fact>> {
+fn explain_first_conflict(trace: Trace<'_>, step: u64) -> Option<Vec<Fact>> {
     let mut reports = Reports::new();
     for event in trace.0 {
         if let Some((index, digest)) = reported_state(event) {

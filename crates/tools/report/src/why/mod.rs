@@ -335,17 +335,7 @@ impl<'a> Builder<'a> {
             clues.extend(history::unpersisted_sender(trace, last));
         }
 
-        // Terms, votes and logs don't depend on the state machine, so its state can't explain them.
-        let mut diverged = Vec::new();
-        if violation.category() != Some(CheckCategory::Protocol) || !ops.is_empty() {
-            diverged = divergence::explain_state_divergence(trace, last.seq).unwrap_or_default();
-        }
-
-        // Nor does one node crash because of another node's state.
-        if violation.category() == Some(CheckCategory::Crash) {
-            diverged.retain(|fact| fact.node.is_some_and(|node| actors.contains(node)));
-        }
-
+        let mut diverged = divergence::explain(trace, violation, cited, last.seq);
         let suspects = node_set(evidence(trace, &diverged).filter_map(node_of)).union(actors);
         if let Some(ignored) = calls::ignored_error(trace, suspects, last.seq) {
             // The error breaks the tie between two states, and need not be mentioned twice.
@@ -679,14 +669,19 @@ fn deviation<'a>(trace: Trace<'a>, clues: &[Fact]) -> Option<&'a Event> {
 
 /// Returns `last` if `violation` itself shows that the node of that event deviated.
 ///
-/// That is so if the node has broken a rule, crashed or contradicted itself. A contradiction between
-/// two nodes, or between a node and a client, doesn't show which side is wrong.
+/// That is so if the node has broken a rule, crashed or contradicted itself. If a majority contradicts
+/// a node's state, this returns the report of that state instead. A contradiction between two nodes,
+/// or between a node and a client, doesn't show which side is wrong.
 fn self_evident<'a>(
     trace: Trace<'a>,
     violation: &Violation,
     cited: &[&Event],
     last: &'a Event,
 ) -> Option<&'a Event> {
+    if let [report] = divergence::blamed_reports(violation, cited)[..] {
+        return trace.event(report.seq);
+    }
+
     let is_evident = match violation.check_id() {
         Some(
             CheckId::Spec
@@ -859,6 +854,9 @@ fn earlier_violation(trace: Trace<'_>, violation: &Violation, cited: &[&Event]) 
     let causes = violations(trace.0)
         .map(|(_, found)| found)
         .filter(|found| !is_stall(found) && (found.key.is_none() || found.key == violation.key));
+
+    // Nor does a difference in one table or field, which may well be harmless.
+    let causes = causes.filter(|found| !divergence::is_about_table(found));
 
     // Raft tolerates the crash of a node, which can therefore only explain a stall of the others.
     let causes = causes.filter(|found| {

@@ -588,6 +588,15 @@ fn signature_is_nested_only_if_another_came_earlier_in_all_its_runs() {
 }
 
 #[test]
+fn signature_is_never_nested_under_a_less_serious_one() {
+    let [flag, lost] = ["convergence/diverged#jobs.resume", "durability/lost-write"];
+    let summary = summarize_runs("", vec![failure(&[(flag, 2), (lost, 5)])]);
+
+    let groups = summary.failures().map(|group| (&*group.sig, group.after.as_deref()));
+    assert_eq!(groups.collect::<Vec<_>>(), [(lost, None), (flag, None)]);
+}
+
+#[test]
 fn suggested_entries_avoid_the_names_that_are_taken() {
     let list = "[[failure]]\nname = 'lost'\nreason = 'Old.'\nsignatures = ['sut/hung']";
     let summary = summarize_runs(list, vec![failure(&[("sut/lost", 1), ("assertion/lost", 2)])]);

@@ -294,12 +294,16 @@ fn trial_printer(
                 let name = &run.plan.scenario.name;
                 let trace = save_trace(server, path, &format!("{}-{name}", server.name()), run);
                 let trace = trace.map_err(|error| error.warn()).ok();
-                let first = &verdict.violations()[0];
-                if let Some(entry) = first.status.known_as() {
+                if let Some(entry) = verdict.violations()[0].status.known_as() {
                     let label = output::label("known", Style::Warning, color.on_stderr());
                     output::eprint_line(&format!("{label}  {entry} in {name}"));
-                } else if signatures.insert(first.signature.clone()) {
-                    report_failure(path, run, first, evidence, trace.as_ref(), color);
+                }
+                for violation in verdict.violations() {
+                    if violation.status.known_as().is_none()
+                        && signatures.insert(violation.signature.clone())
+                    {
+                        report_failure(path, run, violation, evidence, trace.as_ref(), color);
+                    }
                 }
                 return;
             }
@@ -367,11 +371,14 @@ fn report_failure(
     // The remaining lines are tables and commands, which must not be wrapped.
     let squall = invocation::command_name();
     let mut lines = Vec::new();
-    if let Some(trace) = trace.filter(|_| stall_of(run).is_some()) {
+    let is_stall = stall_of(run).is_some_and(|stall| stall.signature == *signature);
+    if let Some(trace) = trace.filter(|_| is_stall) {
         lines.extend(describe_stall(run, &trace.explanation));
         lines.extend(format_states(run));
     }
-    lines.extend(advise_on_stall(path, run));
+    if violation.deadline.is_some() {
+        lines.extend(advise_on_stall(path, run));
+    }
     lines.extend(format_explain_command(&squall, signature));
     if let Some(trace) = trace {
         let selector =

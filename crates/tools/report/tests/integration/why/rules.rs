@@ -25,7 +25,7 @@ fn diverged_node_is_the_minority_even_if_it_applied_first() {
     for (node, index, digest) in [(3, 1, 7), (3, 2, 9), (1, 1, 5), (2, 1, 5), (2, 2, 6)] {
         trace.raft_event(node, RaftEvent::Apply { index, term: Some(1), digest: Some(digest) });
     }
-    let found = clues(&trace.explain(&[]));
+    let found = clues(&explain_mismatch(trace));
     assert!(found[0].starts_with("n3 diverged at index 1,"), "{found:?}");
 }
 
@@ -303,7 +303,7 @@ fn wrong_snapshot_is_traced_to_the_node_where_it_went_wrong() {
         if installed.is_none() {
             trace.raft_event(2, apply(3, 9));
         }
-        let explanation = trace.explain(&[]);
+        let explanation = explain_mismatch(trace);
         assert_eq!((explanation.clues[0].node, &claims(&explanation)[..]), (Some(node), expected));
     }
 }
@@ -320,7 +320,7 @@ fn disk_error_is_mentioned_only_if_it_directly_precedes_the_divergence() {
             }
             trace.raft_event(node, RaftEvent::Apply { index, term: None, digest: Some(digest) });
         }
-        assert_eq!(claims(&trace.explain(&[])), expected);
+        assert_eq!(claims(&explain_mismatch(trace)), expected);
     }
 }
 
@@ -332,21 +332,51 @@ fn disk_error_of_either_node_is_mentioned_if_two_states_are_tied() {
         for (node, digest) in [(1, 1), (2, 9)] {
             trace.raft_event(node, RaftEvent::Apply { index: 1, term: None, digest: Some(digest) });
         }
-        assert!(claims(&trace.explain(&[])).contains(&"DivergedAfterError"));
+        assert!(claims(&explain_mismatch(trace)).contains(&"DivergedAfterError"));
     }
 }
 
 #[test]
-fn divergence_only_explains_a_crash_of_the_node_that_diverged() {
-    for (crashed, expected) in [(2, &["StateDiverged"][..]), (3, &[])] {
+fn divergence_does_not_explain_a_crash() {
+    for crashed in [2, 3] {
         let mut trace = TraceBuilder::cluster(3);
         for (node, digest) in [(1, 1), (3, 1), (2, 9)] {
             trace.raft_event(node, RaftEvent::Apply { index: 1, term: None, digest: Some(digest) });
         }
         let panic = PanicInfo { place: String::new(), message: "no such key".into() };
         let panicked = trace.add(EventKind::Panic { node: crashed, panic: Box::new(panic) });
-        assert_eq!(claims(&explain_as(trace, ("sut", "panic"), &[panicked])), expected);
+
+        let explanation = explain_as(trace, ("sut", "panic"), &[panicked]);
+        assert_eq!(claims(&explanation), [""; 0]);
+        assert_eq!(explanation.to_json()["marked"], panicked);
     }
+}
+
+#[test]
+fn difference_in_a_table_is_marked_and_explains_no_other() {
+    let mut trace = TraceBuilder::cluster(3);
+    let mut reports = Vec::new();
+    for (node, index, digest) in [(1, 1, 9), (2, 1, 1), (3, 1, 1), (2, 2, 8), (3, 2, 2)] {
+        let apply = RaftEvent::Apply { index, term: None, digest: Some(digest) };
+        reports.push(trace.raft_event(node, apply));
+    }
+
+    // n1 has a wrong flag at index 1, and n2 a wrong count at index 2.
+    for (location, node, core) in [("t.flag", 1, &reports[..2]), ("t.count", 2, &reports[3..])] {
+        let found = squall_checker::diverged(String::new()).with_location(location);
+        let found = squall_trace::Violation { nodes: vec![node], core: core.into(), ..found };
+        trace.add(EventKind::Violation { found: Box::new(found) });
+    }
+
+    let explanations = squall_verifier::verify_violations(&trace.events).unwrap();
+    assert_eq!(claims(&explanations[1]), [""; 0]);
+    assert_eq!(explanations[1].to_json()["marked"], reports[3]);
+}
+
+/// Reports that the last event has a wrong state, and returns the explanation.
+fn explain_mismatch(trace: TraceBuilder) -> Explanation {
+    let last = trace.events.last().expect("the trace is not empty").seq;
+    explain_as(trace, ("state-machine-safety", "apply-mismatch"), &[last])
 }
 
 /// Reports a violation of `check` that cites `core`, and returns its explanation.
@@ -596,7 +626,7 @@ fn call_that_ignores_an_error_breaks_the_tie_between_two_states() {
                 .raft_event(node, RaftEvent::Apply { index: 1, term: Some(1), digest: Some(node) });
         }
 
-        let found = clues(&trace.explain(&[]));
+        let found = clues(&explain_mismatch(trace));
         let blame = ["n3 returned success from `apply` after a failed write to `state`."];
         assert_eq!(found == blame, succeeded, "{found:?}");
     }
