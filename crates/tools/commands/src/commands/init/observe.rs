@@ -350,7 +350,7 @@ fn next_steps(library: Library, first_step: &str, root: &Path, description: &str
          (see guide/servers.md in the book)\n          \
          2. {first_step}\n             \
          (see {page})\n          \
-         3. add a digest, and make sure that snapshots happen\n          \
+         3. report your state as tables, and make sure that snapshots happen\n          \
          4. {here}squall sweep --sut server:{description} --known-failures {KNOWN_FAILURES} --seeds 0\n"
     )
 }
