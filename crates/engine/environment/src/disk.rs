@@ -40,6 +40,9 @@
 //! | [`Effect::Sync`] | those, and the changes to the file's names |
 //! | [`Effect::SyncDir`] | the changes to the directory's entries and its own name |
 //!
+//! A sync takes time, during which other threads can go on writing. It only covers the changes that
+//! were made before it [began](Disk::begin_sync).
+//!
 //! # Implementation
 //!
 //! The disk stores only the cached state of each file, plus an undo record for every unsynced
@@ -80,6 +83,7 @@ use inode::{Inode, RECORD_BYTES, Space};
 use namespace::{InodeId, Namespace, ROOT, Target};
 use outcome::{OpOutcome, OpRandomness, Stamp};
 
+pub use durability::SyncScope;
 pub use fault::{DiskFault, DiskFaultRates, DiskFaultSpec, InjectedDiskFault, PathPrefix};
 pub use options::{DiskOptions, PowerLossReport};
 pub use shared::SharedDisk;
@@ -482,9 +486,10 @@ impl Disk {
             Effect::Write { path, offset, data } => {
                 self.write(path, Some(*offset), data, stamp, outcome)
             }
-            Effect::Sync { path } => self.sync(path, None, outcome),
-            Effect::SyncData { path, range } => self.sync(path, Some(range), outcome),
-            Effect::SyncDir { dir } => self.sync_dir(dir, outcome).map(|()| 0),
+            Effect::Sync { .. } | Effect::SyncData { .. } | Effect::SyncDir { .. } => {
+                let scope = self.begin_sync(effect);
+                self.sync(effect.path(), &scope, outcome)
+            }
             other => self.change(other, stamp, outcome).map(|()| 0),
         };
 
@@ -1221,6 +1226,62 @@ mod tests {
         };
         assert!((0..100).all(|seed| is_consistent(CrashModel::Posix, seed)));
         assert!(!(0..100).all(|seed| is_consistent(CrashModel::Minimal, seed)));
+    }
+
+    /// Returns the files after a power failure that loses everything unsynced, if the effects
+    /// `meanwhile` are performed during `sync`. The file `wal` has one unsynced byte before it.
+    fn after_overlap(model: CrashModel, sync: &TestEffect, meanwhile: &[TestEffect]) -> String {
+        let options = DiskOptions { survive: 0, tear: 0, ..DiskOptions::default() };
+        let mut disk = Disk::new(options, 1, &KeyedRng::new(1)).with_crash_model(model);
+        write(&mut disk, "wal", b"a");
+        disk.perform(&TestEffect::SyncDir { dir: "".into() }).unwrap();
+        disk.perform(&TestEffect::Append { path: "wal".into(), data: b"b".into() }).unwrap();
+        write(&mut disk, "new", b"n");
+
+        let scope = disk.begin_sync(sync);
+        for effect in meanwhile {
+            disk.perform(effect).unwrap();
+        }
+        disk.finish_sync(sync, &scope).unwrap();
+        disk.simulate_power_loss();
+
+        let describe = |file: &StoredFile| {
+            format!("{}={}", file.path, file.contents.read(0..u64::MAX).escape_ascii())
+        };
+        disk.capture_image().files.iter().map(describe).collect::<Vec<_>>().join(" ")
+    }
+
+    #[test]
+    fn sync_covers_only_the_changes_before_it_began() {
+        let sync = TestEffect::Sync { path: "wal".into() };
+        let sync_dir = TestEffect::SyncDir { dir: "".into() };
+        let append = |path: &str| TestEffect::Append { path: path.into(), data: b"c".into() };
+        let rename = TestEffect::Rename { from: "wal".into(), to: "old".into() };
+
+        assert_eq!(after_overlap(CrashModel::Ext4, &sync, &[append("wal")]), "new=n wal=ab");
+        assert_eq!(
+            after_overlap(CrashModel::Ext4, &sync, std::slice::from_ref(&rename)),
+            "new=n wal=ab"
+        );
+        assert_eq!(after_overlap(CrashModel::Posix, &sync, &[append("wal")]), "wal=ab");
+        for model in [CrashModel::Ext4, CrashModel::Posix] {
+            assert_eq!(
+                after_overlap(model, &sync_dir, std::slice::from_ref(&rename)),
+                "new=n wal=a"
+            );
+        }
+    }
+
+    #[test]
+    fn sync_of_a_file_that_is_removed_meanwhile_does_not_cover_its_successor() {
+        let sync = TestEffect::Sync { path: "wal".into() };
+        let replacement = [
+            TestEffect::Remove { path: "wal".into() },
+            TestEffect::SyncDir { dir: "".into() },
+            TestEffect::Append { path: "wal".into(), data: b"c".into() },
+            TestEffect::SyncDir { dir: "".into() },
+        ];
+        assert_eq!(after_overlap(CrashModel::Ext4, &sync, &replacement), "new=n wal=");
     }
 
     #[test]

@@ -48,7 +48,7 @@ pub mod rng;
 
 pub use disk::{
     Disk, DiskFault, DiskFaultRates, DiskFaultSpec, DiskOptions, InjectedDiskFault, PathPrefix,
-    PowerLossReport, SharedDisk,
+    PowerLossReport, SharedDisk, SyncScope,
 };
 pub use network::{
     LinkConditions, LossCause, MessageOutcome, Network, NetworkOptions, SentMessage, corrupt_bytes,

@@ -1011,6 +1011,8 @@ pub(crate) enum ScheduledNodeEvent {
     EffectDone,
     /// The latency of an asynchronous disk operation has elapsed.
     Submitted,
+    /// The latency of the concurrent sync that was submitted with this token has elapsed.
+    Synced { token: u64 },
     /// The transport reports a delivery result or a change in link state.
     Notice { input: Box<Input<Message>>, cause: u64 },
     /// A node in a crash loop is due to crash again.

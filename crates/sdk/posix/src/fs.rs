@@ -13,7 +13,8 @@
 //! 3. [`FileSystem::finish`] applies the change if the disk has accepted it.
 //!
 //! Only one change that has effects may be in flight at a time. The effects refer to files by their
-//! current paths, so a trace shows exactly the names that the program uses.
+//! current paths, so a trace shows exactly the names that the program uses. A host can
+//! [split off](Change::split_off_sync) a sync, which later changes then needn't wait for.
 //!
 //! ```
 //! use squall_posix::fs::{Directory, FileSystem, Follow, Place, Volume};

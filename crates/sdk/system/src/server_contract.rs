@@ -26,6 +26,11 @@ pub struct ServerContract {
     /// The patterns of the files and directories that a power failure leaves intact, because the server
     /// doesn't sync them by design.
     pub unsynced_files: &'static [&'static str],
+    /// Whether each node is a whole machine with a Linux kernel.
+    ///
+    /// Its `now` is a monotonic time, and it derives its wall clock from the jumps. A sync that it
+    /// submits on its own holds up no later submission, and may complete after it.
+    pub has_kernel: bool,
     /// Whether the cluster adds the nodes that it discovers, without being asked. It may then also
     /// undo a removal.
     pub auto_join: bool,
@@ -53,6 +58,7 @@ impl ServerContract {
         is_black_box: false,
         has_page_cache: false,
         unsynced_files: &[],
+        has_kernel: false,
         auto_join: false,
         replace: None,
         digest: false,

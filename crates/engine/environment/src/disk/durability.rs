@@ -3,11 +3,12 @@
 use std::ops::Range;
 
 use squall_system::options::SECOND;
-use squall_system::{CrashModel, DiskError, FilePath, Nanos};
+use squall_system::{CrashModel, DiskError, Effect, FilePath, Nanos};
 
-use super::inode::{Inode, Order, RECORD_BYTES};
-use super::namespace::{InodeId, Settled};
-use super::outcome::{OpOutcome, Stamp};
+use super::fault::OperationKind;
+use super::inode::{Covered, Inode, Order, RECORD_BYTES};
+use super::namespace::{DirectoryId, InodeId, Settled};
+use super::outcome::{OpOutcome, OpRandomness, Stamp};
 use super::{Disk, DiskFault, PowerLossReport};
 
 /// The age at which a change to a name becomes durable by itself (ext4's `commit` option).
@@ -22,6 +23,23 @@ const WRITE_BACK_INTERVAL: Nanos = SECOND;
 /// The memory use of a disk's undo records at which all changes become durable, as they do when
 /// Linux exceeds its limit on dirty pages.
 const MAX_UNDO_BYTES: u64 = 64 << 20;
+
+/// The changes that a sync covers, which are fixed when it [begins](Disk::begin_sync).
+#[derive(Clone, Debug)]
+pub struct SyncScope(Scope);
+
+#[derive(Clone, Debug)]
+enum Scope {
+    MissingFile,
+    File {
+        id: InodeId,
+        covered: Covered,
+        /// The last record of the journal that the sync needs, if there is a journal.
+        commits_through: Option<u64>,
+    },
+    /// A directory with the sequence number of its last change, unless it has no unsynced one.
+    Directory(Option<(DirectoryId, u64)>),
+}
 
 impl Disk {
     /// Sets the current time, which must not go backward. Except in [`CrashModel::Minimal`], old
@@ -134,18 +152,64 @@ impl Disk {
         range.start - range.start % sector..end
     }
 
-    /// Syncs a whole file if `range` is `None`, and otherwise only the data in that range.
-    pub(super) fn sync(
+    /// Returns the changes that a sync covers if it begins now. Other operations, even a rename or
+    /// the removal of its file, may come before [`Disk::finish_sync`].
+    ///
+    /// # Panics
+    ///
+    /// Panics if `effect` is not a sync.
+    pub fn begin_sync<M>(&mut self, effect: &Effect<M>) -> SyncScope {
+        SyncScope(match effect {
+            Effect::Sync { path } => self.file_scope(path, None),
+            Effect::SyncData { path, range } => self.file_scope(path, Some(range)),
+            Effect::SyncDir { dir } => {
+                let directory = self.names.find_directory(dir);
+                Scope::Directory(directory.and_then(|id| Some((id, self.names.last_change(id)?))))
+            }
+            other => panic!("`{}` is not a sync", other.name()),
+        })
+    }
+
+    /// Like [`Disk::perform`], for a sync that has begun earlier.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the file didn't exist when the sync began, or if an injected fault fires.
+    pub fn finish_sync<M>(
         &mut self,
-        path: &FilePath,
-        range: Option<&Range<u64>>,
-        outcome: OpOutcome,
+        effect: &Effect<M>,
+        scope: &SyncScope,
     ) -> Result<u64, DiskError> {
-        let id = self.find(path).ok_or(DiskError::NotFound)?;
+        self.end_sync(effect, scope, false)
+    }
+
+    /// Like [`Disk::perform_interrupted`], for a sync that has begun earlier.
+    pub fn interrupt_sync<M>(&mut self, effect: &Effect<M>, scope: &SyncScope) {
+        // The node never sees an error.
+        let _ = self.end_sync(effect, scope, true);
+    }
+
+    fn end_sync<M>(
+        &mut self,
+        effect: &Effect<M>,
+        scope: &SyncScope,
+        crashes: bool,
+    ) -> Result<u64, DiskError> {
+        assert!(self.calls.is_idle(), "a blocking call can't overlap a sync");
+        self.discard_lookahead();
+
+        let path = effect.path();
+        let randomness = OpRandomness::draw(&mut self.outcomes);
+        let outcome = self.decide_outcome(randomness, OperationKind::of(effect), path, crashes);
+        self.sync(path, scope, outcome)
+    }
+
+    /// Returns the scope of a whole file if `range` is `None`, and otherwise of the data in that range.
+    fn file_scope(&mut self, path: &FilePath, range: Option<&Range<u64>>) -> Scope {
+        let Some(id) = self.find(path) else { return Scope::MissingFile };
         let inode = self.inode(id);
         let is_data_only = range.is_some();
         let range = range.map_or(0..u64::MAX, |range| self.whole_sectors(range));
-        let dirty = inode.dirty_bytes_in(&range);
 
         // A data sync only needs the journal's records of the file's layout. A full sync also needs
         // those of its names.
@@ -153,10 +217,44 @@ impl Disk {
         let is_journaled = self.model == CrashModel::Ext4;
         let commits_through = is_journaled.then(|| needed.max(inode.last_allocation(&range)));
 
+        Scope::File { id, covered: Covered { range, through: self.sequence }, commits_through }
+    }
+
+    /// Makes the changes in `scope` durable, and returns the number of bytes among them.
+    pub(super) fn sync(
+        &mut self,
+        path: &FilePath,
+        SyncScope(scope): &SyncScope,
+        outcome: OpOutcome,
+    ) -> Result<u64, DiskError> {
+        match scope {
+            Scope::MissingFile => Err(DiskError::NotFound),
+            Scope::File { id, covered, commits_through } => {
+                self.sync_file(path, *id, covered, *commits_through, outcome)
+            }
+            Scope::Directory(changed) => self.sync_dir(path, *changed, outcome).map(|()| 0),
+        }
+    }
+
+    fn sync_file(
+        &mut self,
+        path: &FilePath,
+        id: InodeId,
+        covered: &Covered,
+        commits_through: Option<u64>,
+        outcome: OpOutcome,
+    ) -> Result<u64, DiskError> {
+        // The file may be gone for good by now, and a new one may have its inode.
+        let inode = self.inodes[id as usize].as_ref();
+        let Some(inode) = inode.filter(|inode| inode.created <= covered.through) else {
+            return Ok(0);
+        };
+        let dirty = inode.covered_bytes(covered);
+
         match outcome {
             OpOutcome::Interrupted(bits) => {
                 let is_ordered = self.model != CrashModel::Minimal;
-                return Ok(self.inode_mut(id).sync_some(&range, bits, is_ordered));
+                return Ok(self.inode_mut(id).sync_some(covered, bits, is_ordered));
             }
             OpOutcome::Fails(_) => return Err(self.fail_with(DiskFault::IoError, path, dirty)),
             OpOutcome::SyncKeeps => return Err(self.fail_with(DiskFault::SyncKeeps, path, dirty)),
@@ -165,14 +263,14 @@ impl Disk {
                 return Err(self.fail_with(DiskFault::SyncDrops, path, dirty));
             }
             OpOutcome::LyingSync => {
-                self.inode_mut(id).pretend_sync(&range);
+                self.inode_mut(id).pretend_sync(covered);
                 if let Some(last) = commits_through {
                     self.names.pretend_commit(last);
                 }
                 self.record_fault(DiskFault::LyingSync, path.clone(), dirty);
             }
             OpOutcome::Whole | OpOutcome::Misdirected(_) => {
-                self.inode_mut(id).sync(&range);
+                self.inode_mut(id).sync(covered);
                 if let Some(last) = commits_through {
                     self.commit(|stamp| stamp.sequence <= last);
                 }
@@ -181,11 +279,13 @@ impl Disk {
         Ok(dirty)
     }
 
-    pub(super) fn sync_dir(&mut self, dir: &FilePath, outcome: OpOutcome) -> Result<(), DiskError> {
+    fn sync_dir(
+        &mut self,
+        dir: &FilePath,
+        changed: Option<(DirectoryId, u64)>,
+        outcome: OpOutcome,
+    ) -> Result<(), DiskError> {
         let is_journaled = self.model == CrashModel::Ext4;
-        let directory = self.names.find_directory(dir);
-        let changed = directory.and_then(|id| Some((id, self.names.last_change(id)?)));
-
         match (outcome, changed) {
             (OpOutcome::Fails(_), _) => return Err(self.fail_with(DiskFault::IoError, dir, 0)),
             (OpOutcome::SyncKeeps | OpOutcome::SyncDrops { .. }, _) => {
@@ -194,18 +294,20 @@ impl Disk {
             (OpOutcome::LyingSync, _) => {
                 match changed {
                     Some((_, last)) if is_journaled => self.names.pretend_commit(last),
-                    Some((id, _)) => self.names.pretend_sync(id),
+                    Some((id, last)) => self.names.pretend_sync(id, last),
                     None => {}
                 }
                 self.record_fault(DiskFault::LyingSync, dir.clone(), 0);
             }
             (_, None) => {}
-            (OpOutcome::Interrupted(bits), Some((id, _))) => self.names.sync_some(id, bits),
+            (OpOutcome::Interrupted(bits), Some((id, last))) => {
+                self.names.sync_some(id, last, bits)
+            }
             (OpOutcome::Whole | OpOutcome::Misdirected(_), Some((id, last))) => {
                 let settled = if is_journaled {
                     self.names.commit(|stamp| stamp.sequence <= last)
                 } else {
-                    self.names.sync(id)
+                    self.names.sync(id, last)
                 };
                 self.finish_commit(settled, Some(dir));
             }

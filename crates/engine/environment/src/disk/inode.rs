@@ -20,6 +20,8 @@ pub(super) struct Inode {
     pub(super) mode: Option<u32>,
     /// The number of names that the file has now.
     pub(super) links: u32,
+    /// The sequence number of the file's creation.
+    pub(super) created: u64,
     /// The sequence number of the last change to the file's names or length.
     pub(super) metadata_changed: u64,
     /// The sequence number of the file's creation or last resizing. Its data can't be read back
@@ -52,6 +54,23 @@ impl Space {
     /// Returns the disk space that an empty file needs to store the bytes in `range`.
     pub(super) fn needed_by_new_file(self, range: Range<u64>) -> u64 {
         Inode { space: self, ..Inode::default() }.space_needed(range)
+    }
+}
+
+/// The changes to a file that a sync covers.
+#[derive(Clone, Debug)]
+pub(super) struct Covered {
+    /// The offsets of the covered writes. Resizings are covered wherever they are.
+    pub(super) range: Range<u64>,
+    /// The sequence number of the last operation before the sync.
+    pub(super) through: u64,
+}
+
+impl Covered {
+    fn includes(&self, change: &ContentChange) -> bool {
+        let is_resizing = matches!(change.kind, ContentChangeKind::Resize { .. });
+        change.stamp.sequence <= self.through
+            && (is_resizing || change.kind.overlap(&self.range) > 0)
     }
 }
 
@@ -180,6 +199,13 @@ impl Inode {
         pending.map(|change| change.kind.overlap(range)).sum()
     }
 
+    /// Returns the number of unsynced bytes that a sync covers.
+    pub(super) fn covered_bytes(&self, Covered { range, through }: &Covered) -> u64 {
+        let later = self.dirty.iter().rev().take_while(|change| change.stamp.sequence > *through);
+        let later = later.filter(|change| change.is_pending());
+        self.dirty_bytes_in(range) - later.map(|change| change.kind.overlap(range)).sum::<u64>()
+    }
+
     /// Returns the approximate memory use of the undo log, in bytes.
     pub(super) fn undo_bytes(&self) -> u64 {
         let saved = |change: &ContentChange| match &change.kind {
@@ -245,17 +271,18 @@ impl Inode {
         allocation.map_or(0, |change| change.stamp.sequence)
     }
 
-    /// Makes all resizings and the writes to `range` durable.
+    /// Makes the `covered` changes durable.
     #[inline]
-    pub(super) fn sync(&mut self, range: &Range<u64>) {
-        let synced = self.dirty_bytes_in(range);
+    pub(super) fn sync(&mut self, covered: &Covered) {
+        let synced = self.covered_bytes(covered);
+        let range = &covered.range;
         if *range != (0..u64::MAX) {
             self.split_writes_at(range.start);
             self.split_writes_at(range.end);
         }
 
         for change in &mut self.dirty {
-            if change.is_pending() && change.kind.is_synced_with(range) {
+            if change.is_pending() && covered.includes(change) {
                 change.state = Durability::Durable;
             }
         }
@@ -307,11 +334,11 @@ impl Inode {
         }
     }
 
-    /// Simulates a sync of `range` that reports success but does nothing: flags the changes as
+    /// Simulates a sync that reports success but does nothing: flags the changes as
     /// acknowledged without making them durable.
-    pub(super) fn pretend_sync(&mut self, range: &Range<u64>) {
+    pub(super) fn pretend_sync(&mut self, covered: &Covered) {
         for change in &mut self.dirty {
-            change.reported_durable |= change.kind.is_synced_with(range);
+            change.reported_durable |= covered.includes(change);
         }
     }
 
@@ -398,13 +425,13 @@ impl Inode {
         }
     }
 
-    /// Stores a random subset of the dirty changes in `range`, as an interrupted sync does. Returns
+    /// Stores a random subset of the `covered` changes, as an interrupted sync does. Returns
     /// the number of bytes stored.
-    pub(super) fn sync_some(&mut self, range: &Range<u64>, bits: u64, is_ordered: bool) -> u64 {
+    pub(super) fn sync_some(&mut self, covered: &Covered, bits: u64, is_ordered: bool) -> u64 {
         let mut bytes = 0;
         for change in &mut self.dirty {
             let is_chosen = mix(bits ^ change.stamp.randomness.sectors) & 1 == 1;
-            if change.state == Durability::Dirty && change.kind.is_synced_with(range) && is_chosen {
+            if change.state == Durability::Dirty && covered.includes(change) && is_chosen {
                 change.state = if is_ordered { Durability::Issued } else { Durability::Durable };
                 bytes += change.kind.bytes();
             }
@@ -585,10 +612,6 @@ impl ContentChangeKind {
             }
             ContentChangeKind::Resize { .. } => 0,
         }
-    }
-
-    fn is_synced_with(&self, range: &Range<u64>) -> bool {
-        matches!(self, ContentChangeKind::Resize { .. }) || self.overlap(range) > 0
     }
 
     /// Shortens a write that spans `offset`, and returns the rest of it.

@@ -72,6 +72,7 @@ impl Disk {
         let slot = self.vacant_slot(path, stamp)?;
 
         let mut inode = Inode::new(kind, mode, FileContents::default(), self.new_file_space());
+        inode.created = stamp.sequence;
         inode.layout_changed = stamp.sequence;
         let id = self.free.pop().unwrap_or_else(|| {
             self.inodes.push(None);

@@ -83,6 +83,12 @@ struct NameChange {
 }
 
 impl NameChange {
+    /// Returns whether a sync of a directory covers this change, if it ends at the sequence number
+    /// `last`.
+    fn is_synced_by(&self, id: DirectoryId, last: u64) -> bool {
+        self.is_in(id) && self.stamp.sequence <= last
+    }
+
     fn slots(&self) -> impl Iterator<Item = &Slot> {
         self.from.iter().chain(&self.to)
     }
@@ -293,11 +299,15 @@ impl Namespace {
         self.dirty.iter().rfind(affects).map(|change| change.stamp.sequence)
     }
 
-    /// Makes the changes in a directory durable, along with those before any barrier among them.
-    pub(super) fn sync(&mut self, id: DirectoryId) -> Settled {
-        let barrier = self.dirty.iter().rfind(|change| change.is_in(id) && change.is_barrier());
+    /// Makes the changes in a directory durable, up to the sequence number `last` and along with
+    /// those before any barrier among them.
+    pub(super) fn sync(&mut self, id: DirectoryId, last: u64) -> Settled {
+        let barrier =
+            self.dirty.iter().rfind(|change| change.is_synced_by(id, last) && change.is_barrier());
         let through = barrier.map(|barrier| barrier.stamp.sequence);
-        self.settle(|change| change.is_in(id) || Some(change.stamp.sequence) <= through)
+        self.settle(|change| {
+            change.is_synced_by(id, last) || Some(change.stamp.sequence) <= through
+        })
     }
 
     /// Makes the changes that satisfy `is_due` durable. They must be the oldest ones.
@@ -329,8 +339,8 @@ impl Namespace {
 
     /// Makes a random subset of the changes in a directory durable, as an interrupted sync does
     /// without a journal.
-    pub(super) fn sync_some(&mut self, id: DirectoryId, bits: u64) {
-        for change in self.dirty.iter_mut().filter(|change| change.is_in(id)) {
+    pub(super) fn sync_some(&mut self, id: DirectoryId, last: u64, bits: u64) {
+        for change in self.dirty.iter_mut().filter(|change| change.is_synced_by(id, last)) {
             change.durable |= mix(bits ^ change.stamp.randomness.sectors) & 1 == 1;
         }
     }
@@ -359,9 +369,9 @@ impl Namespace {
 
     /// Simulates a sync of a directory that reports success but does nothing: flags the changes as
     /// acknowledged without making them durable.
-    pub(super) fn pretend_sync(&mut self, id: DirectoryId) {
+    pub(super) fn pretend_sync(&mut self, id: DirectoryId, last: u64) {
         for change in &mut self.dirty {
-            change.reported_durable |= change.is_in(id);
+            change.reported_durable |= change.is_synced_by(id, last);
         }
     }
 

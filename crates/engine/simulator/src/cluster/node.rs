@@ -307,6 +307,10 @@ impl SimNode {
             {
                 self.schedule(world, STALLED_RETRY, event);
             }
+            ScheduledNodeEvent::Synced { .. } if self.storage.is_hung() => {
+                self.schedule(world, STALLED_RETRY, event);
+            }
+            ScheduledNodeEvent::Synced { token } => self.finish_concurrent_sync(world, token),
             ScheduledNodeEvent::EffectDone => self.effect_done(world),
             ScheduledNodeEvent::Submitted => self.submitted_done(world),
             ScheduledNodeEvent::Notice { input, cause } => self.handle_input(world, *input, cause),
@@ -833,7 +837,9 @@ impl SimNode {
     }
 
     fn describe_hung_disk(&self) -> String {
-        let (name, path) = match (self.foreground.current(), self.submissions.current()) {
+        let oldest_sync = self.submissions.syncs.first().map(|sync| &sync.effect);
+        let submitted = oldest_sync.or(self.submissions.current());
+        let (name, path) = match (self.foreground.current(), submitted) {
             (Some(effect), _) => (effect.name(), effect.path()),
             (None, Some(effect)) => (effect.name(), effect.path()),
             (None, None) => return "has a hung disk".to_owned(),

@@ -6,7 +6,7 @@
 use std::cell::{Ref, RefCell, RefMut};
 use std::rc::Rc;
 
-use squall_environment::{Disk, InjectedDiskFault, PowerLossReport, SharedDisk};
+use squall_environment::{Disk, InjectedDiskFault, PowerLossReport, SharedDisk, SyncScope};
 use squall_system::{CrashModel, DiskError, DiskFault, Effect, FilePath, Nanos, NodeId};
 use squall_trace::{AppliedExemption, Event, EventKind, Exemption};
 
@@ -112,17 +112,21 @@ impl Storage {
     }
 
     /// Applies an operation to the disk and records the result. `cause` is the event that caused
-    /// the operation.
+    /// the operation. A sync that others may have overtaken has a `scope`.
     pub(super) fn apply<M>(
         &mut self,
         world: &mut World<'_>,
         effect: &Effect<M>,
+        scope: Option<&SyncScope>,
         cause: u64,
     ) -> Result<(), DiskError> {
         self.disk_mut().advance(world.now());
         self.record_write_back(world, Event::NO_CAUSE);
 
-        let result = self.disk_mut().perform(effect);
+        let result = match scope {
+            Some(scope) => self.disk_mut().finish_sync(effect, scope),
+            None => self.disk_mut().perform(effect),
+        };
         let result = self.disk_mut().record_if_error(result);
         if self.disk().has_injected_faults() {
             self.record_faults(world, UNPLANNED, cause);

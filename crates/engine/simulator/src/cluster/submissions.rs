@@ -3,9 +3,13 @@
 //! Batches run in order, one operation at a time. The node learns the outcome of each batch from a
 //! single input. After a failure, no further operation starts until the node has received the
 //! failure, because the operations may depend on the one that failed.
+//!
+//! A Linux machine's syncs are the exception. Each leaves the queue as a [`ConcurrentSync`] when it
+//! starts, so that other threads can write and sync in the meantime.
 
 use std::collections::VecDeque;
 
+use squall_environment::SyncScope;
 use squall_system::{DiskFailure, FileEffect, Input, Nanos};
 
 use crate::cluster::mailbox::Mailbox;
@@ -22,6 +26,17 @@ pub(super) struct Submissions {
     failure: Option<DiskFailure>,
     /// Whether the node is blocked until the queue is empty.
     is_awaited: bool,
+    /// The syncs that run beside the queue, oldest first.
+    pub(super) syncs: Vec<ConcurrentSync>,
+}
+
+/// A sync that is under way, and holds up no other operation.
+pub(super) struct ConcurrentSync {
+    pub(super) token: u64,
+    pub(super) effect: FileEffect,
+    pub(super) scope: SyncScope,
+    /// The sequence number of the event that caused the node to submit the sync.
+    pub(super) cause: u64,
 }
 
 struct Batch {

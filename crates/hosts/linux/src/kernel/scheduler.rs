@@ -812,7 +812,7 @@ impl Kernel {
         // Consume the notifications first, because the calls may cause new ones.
         let now = self.now();
         let has_new_io = self.has_new_io();
-        let is_disk_idle = self.is_disk_idle();
+        let accepts_change = self.disk.accepts_change();
         self.scheduler.has_new_io = false;
         self.scheduler.packets_seen = self.net.packets_received;
 
@@ -820,7 +820,7 @@ impl Kernel {
         let due = self.blocked_calls(|thread, blocked| match blocked.wait {
             _ if thread.is_stopped => false,
             Wait::Io { .. } | Wait::Signal(_) if has_new_io => true,
-            Wait::Disk => is_disk_idle,
+            Wait::Disk => accepts_change,
             _ => is_expired(blocked, now),
         });
 

@@ -134,7 +134,7 @@ impl System for ServerNode {
             Input::Message { from, message } => machine.kernel.net.receive(from, message),
             Input::Link { peer, up: false } => machine.kernel.net.peer_is_down(peer),
             Input::Request { id, request } => self.service.start_request(machine, id, request),
-            Input::Completed { failure, .. } => self.finish_submission(failure, effects),
+            Input::Completed { token, failure } => self.finish_submission(token, failure, effects),
             Input::Stop => self.stop(effects),
             Input::Link { .. } | Input::Delivery { .. } | Input::DiskFailed(_) => {}
         }
@@ -176,8 +176,8 @@ impl System for ServerNode {
 
         // Pass the packets, replies and disk operations on to the simulator.
         machine.outbox.release(&mut machine.kernel, effects);
-        if let Some(submission) = machine.kernel.take_submission() {
-            effects.submit(0, submission);
+        for submission in machine.kernel.take_submissions() {
+            effects.submit(submission.token, submission.effects);
             machine.report_unmapped_files();
         }
 
@@ -270,8 +270,13 @@ impl ServerNode {
         machine.kernel.request_stop();
     }
 
-    /// Handles the completion of the disk operations that were submitted last.
-    fn finish_submission(&mut self, failure: Option<DiskFailure>, effects: &Effects<Packet>) {
+    /// Handles the completion of the disk operations that were submitted with `token`.
+    fn finish_submission(
+        &mut self,
+        token: u64,
+        failure: Option<DiskFailure>,
+        effects: &Effects<Packet>,
+    ) {
         // The first submission is that of the boot, and no system call could report its failure.
         let machine = &mut self.machine;
         if machine.phase == Phase::Mounting {
@@ -287,8 +292,8 @@ impl ServerNode {
             Some(failure) => Err(failure.error),
             None => Ok(()),
         };
-        machine.kernel.finish_change(result);
-        machine.outbox.finish_submission(&mut machine.kernel, failure, effects);
+        machine.kernel.finish_submission(token, result);
+        machine.outbox.finish_submission(&mut machine.kernel, token, failure, effects);
     }
 
     /// Returns the server's kernel, and that of the client program if there is one.

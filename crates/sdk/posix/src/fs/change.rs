@@ -1,5 +1,6 @@
 //! Planned changes, and their application to the cache.
 
+use std::ops::Range;
 use std::os::unix::fs::FileExt;
 
 use squall_system::{DiskError, FileEffect, FileKind, Nanos};
@@ -43,6 +44,13 @@ pub(super) enum Action {
         len: u64,
     },
     Sync(Handle),
+    /// The sync that follows a write with `O_DSYNC`, once the write has been applied.
+    SyncWrite {
+        file: OpenFile,
+        range: Range<u64>,
+        /// Whether the write has moved the file's offset.
+        has_advanced: bool,
+    },
 }
 
 pub(super) struct Write {
@@ -74,6 +82,28 @@ impl Change {
     /// Returns the file and the offset of each page of a memory map that the change writes.
     pub fn written_pages(&self) -> impl Iterator<Item = (InodeId, u64)> {
         self.pages.iter().map(|(file, page)| (file.inode(), page.offset))
+    }
+
+    /// Takes the sync with which the change ends, if that is its only one. The sync has the result of
+    /// the whole change.
+    ///
+    /// The host must start the sync as soon as the rest has succeeded, and may start other changes
+    /// while it is in flight. It must not finish the sync while one of those is in flight.
+    pub fn split_off_sync(&mut self) -> Option<Change> {
+        let first_sync = self.effects.iter().position(FileEffect::is_sync)?;
+        if first_sync + 1 < self.effects.len() {
+            return None;
+        }
+
+        let action = match &self.action {
+            Action::Write(write) => Action::SyncWrite {
+                file: write.file.clone(),
+                range: write.offset..write.offset + write.data.len() as u64,
+                has_advanced: write.advances,
+            },
+            _ => std::mem::replace(&mut self.action, Action::Return(0)),
+        };
+        Some(Change::new(action, self.effects.pop()))
     }
 
     /// Removes and returns the [effects](Self::effects).
@@ -112,6 +142,7 @@ impl FileSystem {
         match change.action {
             Action::Return(result) => return Ok(result),
             Action::Sync(_) => {}
+            Action::SyncWrite { range, .. } => return Ok(range.end - range.start),
             Action::Create { slot: (directory, name), kind, mode } => {
                 let id = self.add_inode(kind, mode, self.inode(directory).volume, now);
                 self.add_name(id, directory, name);
@@ -177,6 +208,13 @@ impl FileSystem {
 
         match change.action {
             Action::Sync(file) => self.reload(file.inode())?,
+            Action::SyncWrite { file, range, has_advanced } => {
+                // A failed write leaves the offset alone, unless another one has moved it since.
+                if has_advanced && file.offset() == range.end {
+                    file.set_offset(range.start);
+                }
+                self.reload(file.inode())?;
+            }
             Action::Write(write) => {
                 let count = self.stored_prefix(&write)?;
                 let is_short = !write.syncs && (1..write.data.len()).contains(&count);

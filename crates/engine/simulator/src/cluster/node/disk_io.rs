@@ -3,10 +3,11 @@
 
 use std::ops::ControlFlow;
 
-use squall_system::{DiskFailure, Effect, FileEffect, Input};
+use squall_system::{DiskFailure, Effect, FileEffect, Input, Nanos};
 
 use super::{SimNode, iteration_stream};
-use crate::cluster::submissions::SubmissionStep;
+use crate::cluster::crashes::ArmedCrash;
+use crate::cluster::submissions::{ConcurrentSync, SubmissionStep};
 use crate::erased::Message;
 use crate::plan::FaultNumber;
 use crate::world::{ScheduledNodeEvent, World};
@@ -47,7 +48,7 @@ impl SimNode {
     /// Applies an operation to the disk. If it fails, the remaining effects are dropped, unless a
     /// synchronous call has already returned the error.
     pub(super) fn complete_disk(&mut self, world: &mut World<'_>, effect: &Effect<Message>) {
-        if let Err(error) = self.storage.apply(world, effect, self.cause)
+        if let Err(error) = self.storage.apply(world, effect, None, self.cause)
             && !is_resolved(effect)
         {
             self.drop_effects(DiskFailure::new(effect, error));
@@ -73,11 +74,59 @@ impl SimNode {
     /// disk failure has not yet been reported to the node.
     pub(super) fn submit(&mut self, world: &mut World<'_>, token: u64, effects: Vec<FileEffect>) {
         let was_idle = !self.submissions.is_busy();
+        if let [effect] = &effects[..]
+            && effect.is_sync()
+            && was_idle
+            && world.contract().server.has_kernel
+        {
+            return self.begin_concurrent_sync(world, token, effect.clone());
+        }
+
         self.submissions.push(token, effects, self.cause, &mut self.mailbox);
         if was_idle && self.submissions.is_busy() {
             self.effects.set_batch_in_flight(true);
             self.drive_submissions(world);
         }
+    }
+
+    /// Starts a sync that later operations don't wait for, and that doesn't cover them.
+    fn begin_concurrent_sync(&mut self, world: &mut World<'_>, token: u64, effect: FileEffect) {
+        let crash = self.crashes.count_down(&effect);
+        if let Some(armed) = crash
+            && !armed.is_timed_within(&effect)
+        {
+            return self.crash_at(world, armed, &effect);
+        }
+
+        let cause = self.cause;
+        let latency = self.storage.begin(world, &effect, 0, cause).duration;
+        if let Some(armed) = crash {
+            self.schedule_crash_within(world, armed, latency);
+        }
+
+        let scope = self.disk_mut().begin_sync(&effect);
+        self.submissions.syncs.push(ConcurrentSync { token, effect, scope, cause });
+        self.busy_until = self.busy_until.max(world.now() + latency);
+        self.schedule(world, latency, ScheduledNodeEvent::Synced { token });
+    }
+
+    /// Completes a concurrent sync once its latency has elapsed.
+    pub(super) fn finish_concurrent_sync(&mut self, world: &mut World<'_>, token: u64) {
+        let syncs = &mut self.submissions.syncs;
+        let position = syncs.iter().position(|sync| sync.token == token);
+        let ConcurrentSync { effect, scope, cause, .. } =
+            syncs.remove(position.expect("the sync is under way"));
+
+        let result = self.storage.apply(world, &effect, Some(&scope), cause);
+        let failure = result.err().map(|error| DiskFailure::new(&effect, error));
+        self.handle_input(world, Input::Completed { token, failure }, cause);
+    }
+
+    /// Chooses the moment of a crash during a sync. It matters, because the node keeps running.
+    fn schedule_crash_within(&self, world: &mut World<'_>, armed: ArmedCrash, duration: Nanos) {
+        let mut stream = iteration_stream(world, armed.fault, self.id, self.incarnation);
+        let after = stream.uniform_below(duration.max(1));
+        self.schedule(world, after, ScheduledNodeEvent::CrashDue);
     }
 
     /// Resumes the queue of asynchronous disk operations once the current operation's latency has
@@ -113,10 +162,7 @@ impl SimNode {
             let delay = self.submissions.pending_latency();
             let latency = self.storage.begin(world, &effect, delay, self.submissions.cause());
             if let Some(armed) = crash {
-                // The node keeps running during the sync, so the moment of the crash matters.
-                let mut stream = iteration_stream(world, armed.fault, self.id, self.incarnation);
-                let after = stream.uniform_below((delay + latency.duration).max(1));
-                self.schedule(world, after, ScheduledNodeEvent::CrashDue);
+                self.schedule_crash_within(world, armed, delay + latency.duration);
             }
 
             // Wait for a blocking operation that takes time, and complete any other at once.
@@ -144,7 +190,7 @@ impl SimNode {
     /// Applies an asynchronous operation to the disk. If the operation fails, all pending batches
     /// of asynchronous operations fail too.
     fn complete_submitted(&mut self, world: &mut World<'_>, effect: &FileEffect) {
-        if let Err(error) = self.storage.apply(world, effect, self.submissions.cause()) {
+        if let Err(error) = self.storage.apply(world, effect, None, self.submissions.cause()) {
             self.submissions.fail(DiskFailure::new(effect, error), &mut self.mailbox);
         }
     }

@@ -76,7 +76,7 @@ impl SimNode {
         self.restart_after(world, downtime);
     }
 
-    /// Partly applies the disk operation in flight, if there is one, and returns its kind.
+    /// Partly applies the disk operations in flight, and returns the kind of one of them.
     fn interrupt_disk_operation(&mut self, now: Nanos) -> Option<EffectKind> {
         let mut disk = self.storage.disk_mut();
         disk.advance(now);
@@ -86,9 +86,16 @@ impl SimNode {
             return Some(effect.kind());
         }
 
-        let effect = self.submissions.current()?;
-        disk.perform_interrupted(effect);
-        Some(effect.kind())
+        let mut kind = None;
+        if let Some(effect) = self.submissions.current() {
+            disk.perform_interrupted(effect);
+            kind = Some(effect.kind());
+        }
+        for sync in &self.submissions.syncs {
+            disk.interrupt_sync(&sync.effect, &sync.scope);
+            kind = Some(sync.effect.kind());
+        }
+        kind
     }
 
     /// Counts an effect from the node's main effect queue toward the pending crash. Returns `true`

@@ -1,6 +1,9 @@
-//! The file system change that is in flight to the simulated disk, and the call that waits for it.
+//! The file system changes that are in flight to the simulated disk, and the calls that wait for them.
 //!
-//! A change blocks only its own thread, and those that want to start another one.
+//! Changes to the cache happen one at a time, and are quick. A sync is slow, and holds up only its own
+//! thread: others can write and sync in the meantime, as on Linux.
+
+use std::collections::BTreeMap;
 
 use squall_posix::fs::{Change, Errno, FileKind};
 use squall_system::{DiskError, FileEffect};
@@ -26,23 +29,74 @@ pub(crate) enum Continuation {
 pub enum WriteBack {
     /// The disk has all of them.
     Complete,
-    /// A change that writes all of them has just been started.
-    Started,
+    /// A change that writes all of them has just been started, as the submission with this token.
+    Started(u64),
     /// Some must be written, but another change is in flight.
     Blocked,
 }
 
-#[derive(Default)]
-pub(crate) struct DiskQueue {
-    /// The change in flight.
-    change: Option<Change>,
+/// The effects of a change. The owner of the kernel applies them to the simulated disk, and then calls
+/// [`Kernel::finish_submission`].
+pub struct Submission {
+    /// The number that identifies the submission within its kernel. It is never 0.
+    pub token: u64,
+    /// The effects, in order.
+    pub effects: Vec<FileEffect>,
+}
+
+/// A change whose effects have been submitted.
+struct InFlight {
+    change: Change,
+    /// The sync that follows if the change succeeds.
+    sync: Option<Change>,
     /// The call that waits for the change.
     waiter: Option<(Call, Continuation)>,
-    /// The effects of the change, until the node submits them.
-    submission: Option<Vec<FileEffect>>,
+}
+
+#[derive(Default)]
+pub(crate) struct DiskQueue {
+    /// The change to the cache that is in flight.
+    change: Option<InFlight>,
+    /// The syncs in flight, by their tokens.
+    syncs: BTreeMap<u64, InFlight>,
+    /// The syncs that have ended during `change`, each with its outcome. A failed one reloads its
+    /// file from the disk, which is ahead of the cache until `change` has been applied.
+    ended_syncs: Vec<(InFlight, Result<(), DiskError>)>,
+    /// The submissions that the owner has yet to take.
+    submissions: Vec<Submission>,
+    last_token: u64,
     /// Whether there has been a shared mapping that `mprotect` could make writable.
     pub(crate) has_protected_mappings: bool,
     pub(crate) stores: StoreTracker,
+}
+
+impl DiskQueue {
+    /// Returns whether a change can start now, because only syncs are in flight.
+    pub(crate) fn accepts_change(&self) -> bool {
+        self.change.is_none()
+    }
+
+    fn submit(&mut self, change: &mut Change) -> u64 {
+        self.last_token += 1;
+        let token = self.last_token;
+        self.submissions.push(Submission { token, effects: change.take_effects() });
+        token
+    }
+
+    fn start_change(&mut self, mut change: Change, waiter: Option<(Call, Continuation)>) {
+        match change.split_off_sync() {
+            Some(sync) if change.effects().is_empty() => self.start_sync(sync, waiter),
+            sync => {
+                self.submit(&mut change);
+                self.change = Some(InFlight { change, sync, waiter });
+            }
+        }
+    }
+
+    fn start_sync(&mut self, mut change: Change, waiter: Option<(Call, Continuation)>) {
+        let token = self.submit(&mut change);
+        self.syncs.insert(token, InFlight { change, sync: None, waiter });
+    }
 }
 
 impl From<Errno> for Break {
@@ -52,9 +106,9 @@ impl From<Errno> for Break {
 }
 
 impl Kernel {
-    /// Returns whether no change to the file system is in flight.
+    /// Returns whether no change to the file system is in flight, not even a sync.
     pub fn is_disk_idle(&self) -> bool {
-        self.disk.change.is_none()
+        self.disk.change.is_none() && self.disk.syncs.is_empty()
     }
 
     /// Starts a change to the file system on behalf of a call, or makes the call wait for the disk.
@@ -69,19 +123,13 @@ impl Kernel {
             return self.continue_call(call, next, result);
         }
 
-        // The handler runs again once the disk is idle, and then prepares the change afresh.
-        if !self.is_disk_idle() {
+        // The handler runs again once the other change has ended, and then prepares the change afresh.
+        if !self.disk.accepts_change() {
             return Err(Break::Wait(Wait::Disk, None));
         }
 
-        self.start_change(change);
-        self.disk.waiter = Some((call, next));
+        self.disk.start_change(change, Some((call, next)));
         Err(Break::Wait(Wait::Change, None))
-    }
-
-    fn start_change(&mut self, mut change: Change) {
-        self.disk.submission = Some(change.take_effects());
-        self.disk.change = Some(change);
     }
 
     /// Starts to pass the stores to shared mappings on to the simulated disk, if there are any.
@@ -94,34 +142,54 @@ impl Kernel {
         if change.effects().is_empty() {
             return Ok(WriteBack::Complete);
         }
-        if !self.is_disk_idle() {
+        if !self.disk.accepts_change() {
             return Ok(WriteBack::Blocked);
         }
 
-        self.start_change(change);
-        Ok(WriteBack::Started)
+        self.disk.start_change(change, None);
+        Ok(WriteBack::Started(self.disk.last_token))
     }
 
-    /// Returns the effects of a change that has just been started. The owner applies them to the
-    /// simulated disk, and then calls [`finish_change`](Self::finish_change).
-    pub fn take_submission(&mut self) -> Option<Vec<FileEffect>> {
-        self.disk.submission.take()
+    /// Returns the submissions of the changes that have started since the last call, in order.
+    pub fn take_submissions(&mut self) -> Vec<Submission> {
+        std::mem::take(&mut self.disk.submissions)
     }
 
-    /// Ends the change in flight with the simulated disk's result.
+    /// Ends the submission with this `token`, given the simulated disk's result.
     ///
     /// # Panics
     ///
-    /// Panics if no change is in flight.
-    pub fn finish_change(&mut self, outcome: Result<(), DiskError>) {
-        let change = self.disk.change.take().expect("a change is in flight");
+    /// Panics if the submission is not in flight.
+    pub fn finish_submission(&mut self, token: u64, outcome: Result<(), DiskError>) {
+        if let Some(sync) = self.disk.syncs.remove(&token) {
+            self.disk.ended_syncs.push((sync, outcome));
+        } else {
+            let change = self.disk.change.take().expect("a change is in flight");
+            self.finish_change(change, outcome);
+        }
+
+        // A call that continues may start its next change at once.
+        while self.disk.accepts_change() && !self.disk.ended_syncs.is_empty() {
+            let (sync, outcome) = self.disk.ended_syncs.remove(0);
+            self.finish_change(sync, outcome);
+        }
+    }
+
+    fn finish_change(&mut self, in_flight: InFlight, outcome: Result<(), DiskError>) {
+        let InFlight { change, sync, waiter } = in_flight;
         if outcome.is_err() {
             self.observer.borrow_mut().disk_failed();
             self.disk.stores.guard.trip();
         }
 
         let result = self.fs.finish(change, outcome, self.wall_time()).map_err(Break::from);
-        if let Some((call, next)) = self.disk.waiter.take()
+        if let Some(sync) = sync
+            && result.is_ok()
+        {
+            return self.disk.start_sync(sync, waiter);
+        }
+
+        if let Some((call, next)) = waiter
             && self.is_waiting(call, Wait::Change)
         {
             let result = result.and_then(|result| self.continue_call(call, next, result));

@@ -13,8 +13,8 @@ use squall_system::{DiskFailure, Effect, Effects, Halt, Reply, RequestId};
 pub(super) struct Outbox {
     /// The outputs for which no write-back has begun.
     queued: Vec<Effect<Packet>>,
-    /// The outputs that wait for the write-back in flight, if there is one.
-    held: Option<Vec<Effect<Packet>>>,
+    /// The token of the write-back in flight, if there is one, and the outputs that wait for it.
+    held: Option<(u64, Vec<Effect<Packet>>)>,
 }
 
 impl Outbox {
@@ -53,7 +53,9 @@ impl Outbox {
             Ok(WriteBack::Complete) => {
                 self.queued.drain(..).for_each(|output| effects.push(output))
             }
-            Ok(WriteBack::Started) => self.held = Some(std::mem::take(&mut self.queued)),
+            Ok(WriteBack::Started(token)) => {
+                self.held = Some((token, std::mem::take(&mut self.queued)))
+            }
             Ok(WriteBack::Blocked) => {}
             Err(error) => {
                 let problem = format!("cannot read a memory map of the server: {error}");
@@ -66,12 +68,13 @@ impl Outbox {
     pub(super) fn finish_submission(
         &mut self,
         kernel: &mut Kernel,
+        token: u64,
         failure: Option<DiskFailure>,
         effects: &Effects<Packet>,
     ) {
-        match (self.held.take(), failure) {
+        match (self.held.take_if(|(awaited, _)| *awaited == token), failure) {
             // The write-back has succeeded, so its outputs may leave.
-            (Some(held), None) => held.into_iter().for_each(|output| effects.push(output)),
+            (Some((_, held)), None) => held.into_iter().for_each(|output| effects.push(output)),
             // No call can report a failed write-back, so halt as if by `SIGBUS`.
             (Some(_), Some(failure)) => effects.halt(Halt::disk_failed(&failure)),
             // Write back before the threads run, because they could keep the disk busy forever.
