@@ -62,7 +62,7 @@ impl Cluster {
             let disk = Disk::new(world.scenario().disk, id, &world.rng)
                 .with_crash_model(model)
                 .with_spared_files(unsynced_files);
-            nodes.push(SimNode::new(id, &*program, disk, world.bounds()));
+            nodes.push(SimNode::new(id, &*program, disk, world));
         }
         Cluster { program, nodes, operator }
     }
@@ -298,7 +298,7 @@ impl Cluster {
         let boot = BootContext {
             id,
             incarnation,
-            now: node.clock.read(world.now()),
+            now: node.local_time(world),
             start,
             has_prior_state: node.durability.has_prior_state(),
             random: Box::new(world.rng.stream(StreamKey::Node { id, incarnation })),

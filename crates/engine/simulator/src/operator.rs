@@ -205,6 +205,12 @@ impl Reporter {
         self.0.powered_since(node).unwrap_or(0)
     }
 
+    /// Returns the sum of all jumps of the wall clock of `node`, in nanoseconds.
+    #[must_use]
+    pub fn clock_jumps(&self, node: NodeId) -> i64 {
+        self.0.clock_jumps(node)
+    }
+
     /// Reports that `node` has logged a line that fails the assertion `name`, unless the node has
     /// read damaged data.
     pub fn report_forbidden_line(&self, node: NodeId, name: String, text: String) {

@@ -163,6 +163,8 @@ pub(crate) struct Blocked {
 pub(crate) struct CallState {
     /// The deadline of the first attempt that had one.
     pub(crate) deadline: Option<Nanos>,
+    /// Whether the deadline stands for a time on the wall clock, and moves when that jumps.
+    pub(crate) follows_wall_clock: bool,
     /// The number of bytes transferred so far, which is the result if the call is cut short.
     pub(crate) transferred: u64,
     /// The descriptor that the call waits for. Closing it doesn't affect the call.

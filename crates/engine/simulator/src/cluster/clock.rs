@@ -3,8 +3,13 @@
 //! Timers behave like a monotonic clock. A timer's duration is converted to virtual time when it is
 //! set, using the drift rate at that moment, and later jumps don't move it. Jumps only affect the
 //! `now` value that is passed to the node.
+//!
+//! A library's `now` is unsigned, so a clock that starts at 0 has no room to jump back. In a run with
+//! such a jump, all clocks therefore start at [`LATE_START`].
 
+use squall_scenario::{ClockSkewDirection, Fault, Plan};
 use squall_system::Nanos;
+use squall_system::options::SECOND;
 
 use crate::plan::FaultNumber;
 
@@ -14,15 +19,20 @@ const MILLION: i64 = 1_000_000;
 /// overflow.
 const FOREVER: Nanos = 1 << 62;
 
-/// The local clock of one node. It equals virtual time until a fault changes it.
+/// A start of 30 days leaves room for 720 of the largest jumps, and a JSON number holds it exactly.
+const LATE_START: Nanos = 30 * 24 * 3600 * SECOND;
+
+/// The local clock of one node. It follows virtual time until a fault changes it.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Clock {
+    /// The reading at the virtual time 0.
+    start: Nanos,
+    /// The sum of all jumps.
+    jumped: i64,
     /// The drift in parts per million. Always greater than -1,000,000.
     rate: i64,
-    /// The virtual time of the last rate change or jump.
-    since: Nanos,
-    /// The local time at `since`.
-    local_time: Nanos,
+    /// The monotonic time at `drift_since`.
+    elapsed: Nanos,
     /// The fault that set the drift, if there is one.
     pub(crate) fault: Option<FaultNumber>,
     /// The virtual time at which the drift was set.
@@ -30,11 +40,31 @@ pub(crate) struct Clock {
 }
 
 impl Clock {
+    /// Creates a clock that has room for the jumps in `plan`.
+    pub(crate) fn new(plan: &Plan) -> Self {
+        let jumps_back = plan.faults.iter().any(|planned| match &planned.fault {
+            Fault::Jump(jump) => jump.directions.contains(&ClockSkewDirection::Behind),
+            _ => false,
+        });
+        Clock { start: if jumps_back { LATE_START } else { 0 }, ..Clock::default() }
+    }
+
     /// Returns the local time at virtual time `at`.
     #[inline]
     pub(crate) fn read(&self, at: Nanos) -> Nanos {
-        let passed = at - self.since;
-        if self.rate == 0 { self.local_time + passed } else { self.local_time + self.scale(passed) }
+        (self.start + self.monotonic(at)).saturating_add_signed(self.jumped)
+    }
+
+    /// Returns the local time that has passed until the virtual time `at`, without any jumps.
+    #[inline]
+    pub(crate) fn monotonic(&self, at: Nanos) -> Nanos {
+        let passed = at - self.drift_since;
+        if self.rate == 0 { self.elapsed + passed } else { self.elapsed + self.scale(passed) }
+    }
+
+    /// Returns how far drift and jumps have put the clock ahead of the virtual time `at`.
+    pub(crate) fn lead(&self, at: Nanos) -> i64 {
+        self.monotonic(at).wrapping_sub(at).cast_signed() + self.jumped
     }
 
     /// Converts a local duration to virtual time, rounding up and saturating at [`FOREVER`].
@@ -52,13 +82,15 @@ impl Clock {
     /// slows the clock.
     pub(crate) fn drift(&mut self, at: Nanos, rate: i64, fault: Option<FaultNumber>) {
         assert!(rate > -MILLION, "a drift of {rate} ppm would stop the clock");
-        *self = Clock { rate, since: at, local_time: self.read(at), fault, drift_since: at };
+        *self = Clock { rate, elapsed: self.monotonic(at), fault, drift_since: at, ..*self };
     }
 
-    /// Moves the clock by `by` nanoseconds at virtual time `at`, saturating at zero.
-    pub(crate) fn jump(&mut self, at: Nanos, by: i64) {
-        let shown = self.read(at).saturating_add_signed(by);
-        *self = Clock { since: at, local_time: shown, ..*self };
+    /// Moves the clock by `by` nanoseconds at virtual time `at`, but not below zero. Returns the
+    /// actual size of the jump.
+    pub(crate) fn jump(&mut self, at: Nanos, by: i64) -> i64 {
+        let by = by.max(-self.read(at).cast_signed());
+        self.jumped += by;
+        by
     }
 
     /// Returns the clock's speed relative to virtual time, in parts per million.
@@ -112,7 +144,7 @@ mod tests {
         assert_eq!([clock.read(100), clock.read(200)], [250, 450]);
         clock.jump(200, -440);
         assert_eq!(clock.read(200), 10);
-        clock.jump(200, -50);
-        assert_eq!(clock.read(200), 0);
+        assert_eq!(clock.jump(200, -50), -10);
+        assert_eq!([clock.read(200), clock.monotonic(200)], [0, 400]);
     }
 }

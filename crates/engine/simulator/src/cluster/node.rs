@@ -53,7 +53,7 @@ use crate::cluster::traffic::Traffic;
 use crate::erased::{EffectQueue, Message, Program};
 use crate::operator::OPERATOR;
 use crate::plan::{self, FaultNumber};
-use crate::protocol::{self, Bounds, PathChecker, ProtocolError, ResponseKind};
+use crate::protocol::{self, PathChecker, ProtocolError, ResponseKind};
 use crate::world::{Arrival, ScheduledEvent, ScheduledNodeEvent, World};
 
 pub(super) use termination::{disk_error_panic, ends_run};
@@ -145,7 +145,7 @@ pub(crate) struct SimNode {
 }
 
 impl SimNode {
-    pub(super) fn new(id: NodeId, program: &dyn Program, disk: Disk, bounds: Bounds) -> Self {
+    pub(super) fn new(id: NodeId, program: &dyn Program, disk: Disk, world: &World<'_>) -> Self {
         let storage = Storage::new(id, disk);
         SimNode {
             id,
@@ -157,7 +157,7 @@ impl SimNode {
             incarnation: 0,
             setup: ConfigOverrides::default(),
             cause: Event::NO_CAUSE,
-            system: HostedSystem::new(bounds),
+            system: HostedSystem::new(world.bounds()),
             effects: storage.new_effect_queue(program),
             mailbox: Mailbox::default(),
             unanswered: Vec::new(),
@@ -172,7 +172,7 @@ impl SimNode {
             thread_stall: None,
             storage,
             durability: Durability::default(),
-            clock: Clock::default(),
+            clock: Clock::new(world.plan),
             crashes: PendingCrashes::default(),
             paths: PathChecker::default(),
         }
@@ -375,7 +375,7 @@ impl SimNode {
         cause: u64,
     ) {
         self.cause = cause;
-        let now = self.clock.read(world.now());
+        let now = self.local_time(world);
         let system = self.system.running();
 
         // Give the node a turn with a batch of one input.
@@ -455,7 +455,7 @@ impl SimNode {
         }
 
         // Give the node one turn for the whole batch.
-        let now = self.clock.read(world.now());
+        let now = self.local_time(world);
         let system = self.system.running();
         world.begin_turn(self.id);
         let mut last_timer = None;
@@ -761,17 +761,46 @@ impl SimNode {
         self.schedule(world, 0, ScheduledNodeEvent::Notice { input, cause: Event::NO_CAUSE });
     }
 
-    /// Moves the node's clock by `by` nanoseconds, and notifies the system of the actual size of
-    /// the jump.
-    pub(crate) fn jump_clock(&mut self, world: &mut World<'_>, by: i64) {
-        let before = self.clock.read(world.now());
-        self.clock.jump(world.now(), by);
-        let by = self.clock.read(world.now()).wrapping_sub(before).cast_signed();
+    /// Returns the value of `now` for the node's system.
+    #[inline]
+    pub(super) fn local_time(&self, world: &World<'_>) -> Nanos {
+        if world.contract().server.has_kernel {
+            self.clock.monotonic(world.now())
+        } else {
+            self.clock.read(world.now())
+        }
+    }
+
+    /// Moves the node's clock by `by` nanoseconds. Returns the actual size of the jump, of which it
+    /// also notifies the system.
+    pub(crate) fn jump_clock(&mut self, world: &mut World<'_>, by: i64) -> i64 {
+        let by = self.clock.jump(world.now(), by);
+        world.instrumentation.record_clock_jump(self.id, by);
 
         if let Some(system) = self.system.get_mut()
             && let Err(panic) = world.call_node(self.id, || system.clock_jumped(by))
         {
             self.panicked(world, panic);
+        }
+        self.notice_clock_change(world);
+        by
+    }
+
+    /// Sets the drift of the node's clock to `rate` parts per million.
+    pub(crate) fn drift_clock(
+        &mut self,
+        world: &mut World<'_>,
+        rate: i64,
+        fault: Option<FaultNumber>,
+    ) {
+        self.clock.drift(world.now(), rate, fault);
+        self.notice_clock_change(world);
+    }
+
+    /// Lets a kernel set its timer anew, because its threads' deadlines may now come sooner.
+    fn notice_clock_change(&self, world: &mut World<'_>) {
+        if world.contract().server.has_kernel && self.is_up() {
+            self.schedule_turn(world);
         }
     }
 

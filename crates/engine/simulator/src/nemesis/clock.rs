@@ -22,7 +22,7 @@ impl Inject for Drift {
             let rate = signed(amount, *stream.choose(&self.directions));
 
             let old = injector.cluster[id].clock;
-            injector.cluster[id].clock.drift(now, rate, Some(injection.number));
+            injector.cluster[id].drift_clock(injector.world, rate, Some(injection.number));
 
             // A drift that is replaced on all its nodes at the instant it starts has had no effect.
             if let Some(replaced) = old.fault
@@ -42,10 +42,8 @@ impl Inject for Drift {
 
     /// Resets the drift of the affected clocks. They keep the offset that they have accumulated.
     fn end(&self, injector: &mut Injector<'_, '_>, number: FaultNumber) {
-        let now = injector.world.now();
-        let clocks = injector.cluster.iter_mut().map(|node| &mut node.clock);
-        for clock in clocks.filter(|clock| clock.fault == Some(number)) {
-            clock.drift(now, 0, None);
+        for node in injector.cluster.iter_mut().filter(|node| node.clock.fault == Some(number)) {
+            node.drift_clock(injector.world, 0, None);
         }
     }
 }
@@ -61,8 +59,8 @@ impl Inject for Jump {
         let mut detail = FaultDetail::default();
         for id in injector.require_targets(self.target, stream)?.iter() {
             let amount = stream.uniform_between(self.by.0, self.by.1);
-            let by = signed(amount, *stream.choose(&self.directions));
-            injector.cluster[id].jump_clock(injector.world, by);
+            let requested = signed(amount, *stream.choose(&self.directions));
+            let by = injector.cluster[id].jump_clock(injector.world, requested);
             detail = detail.with_number(format!("n{id}_ns"), by);
             detail.nodes.insert(id);
         }

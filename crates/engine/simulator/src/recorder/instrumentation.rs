@@ -60,6 +60,8 @@ struct State {
     thread_panics: BTreeMap<NodeId, Vec<ThreadPanic>>,
     /// The first incarnation after the latest power failure of each node that has had one.
     powered_since: BTreeMap<NodeId, u64>,
+    /// The sum of the jumps of each node's clock, in nanoseconds.
+    clock_jumps: BTreeMap<NodeId, i64>,
     /// The coverage points that have been recorded at least once.
     evaluated: BTreeSet<&'static str>,
     /// The random stream of each fault point on each node, or `None` if the point is disabled.
@@ -166,6 +168,14 @@ impl Instrumentation {
 
     pub(crate) fn powered_since(&self, node: NodeId) -> Option<u64> {
         self.state().powered_since.get(&node).copied()
+    }
+
+    pub(crate) fn record_clock_jump(&self, node: NodeId, by: i64) {
+        *self.state().clock_jumps.entry(node).or_default() += by;
+    }
+
+    pub(crate) fn clock_jumps(&self, node: NodeId) -> i64 {
+        self.state().clock_jumps.get(&node).copied().unwrap_or(0)
     }
 
     pub(crate) fn push(&self, event: EventKind) {

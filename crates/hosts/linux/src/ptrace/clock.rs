@@ -116,6 +116,11 @@ pub fn monotonic(node: NodeId, now: Nanos) -> Nanos {
     UPTIME + node * UPTIME_PER_NODE + now
 }
 
+/// Returns whether the clock with this `CLOCK_*` ID shows the time of day, and can therefore jump.
+pub(crate) fn is_wall_clock(id: i32) -> bool {
+    matches!(id, libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE | libc::CLOCK_TAI)
+}
+
 /// The monotonic clock and the wall clock of one machine. Only the wall clock jumps.
 pub struct Clock {
     file: File,
@@ -123,9 +128,7 @@ pub struct Clock {
     node: NodeId,
     /// The node's simulated time, on the monotonic clock's scale.
     simulated: Nanos,
-    /// The sum of all jumps since the machine started.
-    jumped: i64,
-    /// The wall-clock time at which the run started.
+    /// The wall-clock time at the local time 0, which every jump changes.
     epoch: Nanos,
 }
 
@@ -137,8 +140,8 @@ impl Clock {
         file.write_all_at(&TIME_OF_DAY_CODE.concat(), TIME_OF_DAY_ADDRESS - SHARED_ADDRESS)?;
         file.write_all_at(&SECONDS_CODE.concat(), SECONDS_ADDRESS - SHARED_ADDRESS)?;
 
-        let mut clock =
-            Clock { page: SharedPage::map(&file)?, file, node, simulated: 0, jumped: 0, epoch };
+        let mut clock = Clock { page: SharedPage::map(&file)?, file, node, simulated: 0, epoch };
+        clock.set_epoch(epoch);
         clock.synchronize(now);
         Ok(clock)
     }
@@ -158,27 +161,18 @@ impl Clock {
         &self.file
     }
 
-    /// Catches up with the node's local time, `now`.
+    /// Catches up with the node's local time, `now`, which never jumps.
     pub fn synchronize(&mut self, now: Nanos) {
-        self.simulated = monotonic(self.node, now).saturating_add_signed(-self.jumped);
+        self.simulated = monotonic(self.node, now);
         self.page.word(MONOTONIC).fetch_max(self.simulated, Relaxed);
-
-        let offset = (self.epoch - monotonic(self.node, 0)).saturating_add_signed(self.jumped);
-        self.page.word(WALL_OFFSET).store(offset, Relaxed);
     }
 
-    /// Records a jump of the node's local time.
-    pub fn jump(&mut self, by: i64) {
-        self.jumped += by;
-    }
+    /// Makes `epoch` the wall-clock time at the local time 0. Returns the size of that jump.
+    pub(crate) fn set_epoch(&mut self, epoch: Nanos) -> i64 {
+        self.page.word(WALL_OFFSET).store(epoch.wrapping_sub(monotonic(self.node, 0)), Relaxed);
 
-    /// Makes the monotonic time of a new clock continue that of an `older` one, which has seen the
-    /// node's earlier jumps. `now` is the node's local time.
-    pub fn continue_from(&mut self, older: &mut Clock, now: Nanos) {
-        // A jump while the node was down must not move the monotonic time backward.
-        let most = monotonic(self.node, now).wrapping_sub(older.simulated).cast_signed();
-        older.jumped = older.jumped.min(most);
-        self.jumped = older.jumped;
+        let previous = std::mem::replace(&mut self.epoch, epoch);
+        epoch.wrapping_sub(previous).cast_signed()
     }
 
     /// Lets `work` nanoseconds of CPU time pass.
@@ -199,9 +193,8 @@ impl Clock {
 
     /// Returns the time on the clock with the given `CLOCK_*` ID.
     pub(crate) fn read(&self, id: i32) -> Nanos {
-        let is_wall =
-            matches!(id, libc::CLOCK_REALTIME | libc::CLOCK_REALTIME_COARSE | libc::CLOCK_TAI);
-        self.now().wrapping_add(if is_wall { self.page.word(WALL_OFFSET).load(Relaxed) } else { 0 })
+        let offset = if is_wall_clock(id) { self.page.word(WALL_OFFSET).load(Relaxed) } else { 0 };
+        self.now().wrapping_add(offset)
     }
 
     /// Returns how much simulated time must pass until the monotonic time is `deadline`.

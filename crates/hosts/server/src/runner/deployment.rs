@@ -11,7 +11,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use squall_linux::{Exit, Meter, Program, Spin, StoppedProcess};
 use squall_posix::fs::FileSystem;
 use squall_simulator::operator::Reporter;
-use squall_system::{NodeId, NodeSet, RaftEvent};
+use squall_system::{Nanos, NodeId, NodeSet, RaftEvent};
 use squall_trace::{AppliedExemption, EventKind, Wording};
 
 use self::lifecycle::{Lifecycle, Release};
@@ -115,6 +115,11 @@ impl Deployment {
             requests: Cell::new(0),
             http_requests: Cell::new(0),
         }
+    }
+
+    /// Returns the time of day at which the run has begun, according to a node's wall clock now.
+    pub(super) fn epoch_of(&self, node: NodeId) -> Nanos {
+        self.config.calibration.epoch.saturating_add_signed(self.reporter.clock_jumps(node))
     }
 
     pub(super) fn report(&self, event: EventKind) {

@@ -199,9 +199,10 @@ impl System for ServerNode {
         }
     }
 
-    fn clock_jumped(&mut self, by: i64) {
+    fn clock_jumped(&mut self, _: i64) {
+        let epoch = self.machine.deployment.epoch_of(self.machine.id);
         for kernel in self.kernels() {
-            kernel.clock.jump(by);
+            kernel.set_epoch(epoch);
         }
     }
 

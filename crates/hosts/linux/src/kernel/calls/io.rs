@@ -278,7 +278,9 @@ impl Kernel {
             Object::Timer(timer) => {
                 let mut timer = timer.borrow_mut();
                 timer.advance(self.now());
+                let was_canceled = std::mem::take(&mut timer.is_canceled);
                 match std::mem::take(&mut timer.expirations) {
+                    _ if was_canceled => errno(ECANCELED),
                     0 => errno(EAGAIN),
                     expirations => Ok(expirations.encode()),
                 }

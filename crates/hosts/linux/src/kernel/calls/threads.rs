@@ -79,7 +79,7 @@ impl Kernel {
             FUTEX_WAIT => wait(call, futex, value, u32::MAX, self.deadline_after(timeout()?)),
             FUTEX_WAIT_BITSET | FUTEX_WAKE_BITSET if extra == 0 => errno(EINVAL),
             FUTEX_WAIT_BITSET => {
-                let deadline = timeout()?.map(|time| self.to_monotonic(clock, time));
+                let deadline = timeout()?.map(|time| self.deadline_at(call, clock, time));
                 wait(call, futex, value, extra, deadline)
             }
             // As on Linux, these commands and `FUTEX_WAKE_OP` wake one waiter even if the limit is 0.
@@ -101,7 +101,7 @@ impl Kernel {
                 Ok(woken + self.wake_futex(other, u32::MAX, other_limit))
             }
             FUTEX_LOCK_PI | FUTEX_LOCK_PI2 => {
-                let deadline = timeout()?.map(|time| self.to_monotonic(clock, time));
+                let deadline = timeout()?.map(|time| self.deadline_at(call, clock, time));
                 self.lock_futex(call, futex, deadline)
             }
             FUTEX_TRYLOCK_PI => match self.lock_futex(call, futex, None) {

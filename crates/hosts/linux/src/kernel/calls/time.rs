@@ -17,6 +17,7 @@ use crate::kernel::objects::pseudo_files::CLOCK_TICK;
 use crate::kernel::objects::signal::Target;
 use crate::kernel::objects::timer::{MIN_SLEEP, SignalTimer, Timer, TimerDescriptor, TimerId};
 use crate::kernel::{Break, Call, CallResult, Kernel, Wait, errno};
+use crate::ptrace::clock::is_wall_clock;
 
 /// The number of timers that a process can create.
 const MAX_TIMERS: i32 = 1024;
@@ -77,8 +78,10 @@ impl Kernel {
         cpu_time.map(Measure::Cpu).ok_or(Break::Errno(EINVAL))
     }
 
-    /// Converts a time on the given clock to a monotonic time, which is never in the past.
-    pub(super) fn to_monotonic(&self, clock: i32, time: Nanos) -> Nanos {
+    /// Returns the monotonic deadline, which is never in the past, for a call that waits until `time`
+    /// on the given clock.
+    pub(super) fn deadline_at(&mut self, call: Call, clock: i32, time: Nanos) -> Nanos {
+        self.thread_mut(call).call_state.follows_wall_clock = is_wall_clock(clock);
         self.now().saturating_add(time.saturating_sub(self.clock.read(clock)))
     }
 
@@ -172,7 +175,7 @@ impl Kernel {
         let time = read_time(call, time)?.ok_or(Break::Errno(EFAULT))?;
 
         if flags & TIMER_ABSTIME != 0 {
-            return Err(Break::Wait(Wait::Sleep, Some(self.to_monotonic(clock, time))));
+            return Err(Break::Wait(Wait::Sleep, Some(self.deadline_at(call, clock, time))));
         }
 
         self.thread_mut(call).call_state.remaining = remaining;
@@ -312,7 +315,7 @@ impl Kernel {
 
         let now = if timer.measures_cpu { process.cpu_time } else { self.clock.now() };
         let reading = if timer.measures_cpu { now } else { self.clock.read(timer.clock) };
-        let origin = if flags & TIMER_ABSTIME == 0 { 0 } else { reading };
+        let origin = Origin::new(flags & TIMER_ABSTIME != 0, timer.clock, reading);
         exchange(call, &mut timer.timer, now, origin, new, old)
     }
 
@@ -338,11 +341,15 @@ impl Kernel {
         let descriptor = self.timer_descriptor(call, fd)?;
         let mut timerfd = descriptor.borrow_mut();
 
-        let origin =
-            if flags & TFD_TIMER_ABSTIME == 0 { 0 } else { self.clock.read(timerfd.clock) };
+        let is_absolute = flags & TFD_TIMER_ABSTIME != 0;
+        let origin = Origin::new(is_absolute, timerfd.clock, self.clock.read(timerfd.clock));
         exchange(call, &mut timerfd.timer, self.now(), origin, new, old)?;
         timerfd.expirations = 0;
-        Ok(0)
+
+        // As on Linux, the timer is set even if the call reports a jump that nobody has read.
+        timerfd.cancels_on_jump = origin.is_wall_time && flags & TFD_TIMER_CANCEL_ON_SET != 0;
+        let was_canceled = std::mem::take(&mut timerfd.is_canceled);
+        if was_canceled && timerfd.cancels_on_jump { errno(ECANCELED) } else { Ok(0) }
     }
 
     pub(super) fn sys_timerfd_gettime(
@@ -356,7 +363,7 @@ impl Kernel {
             call,
             &mut descriptor.borrow_mut().timer,
             self.now(),
-            0,
+            Origin::RELATIVE,
             Pointer::default(),
             result,
         )
@@ -370,13 +377,31 @@ impl Kernel {
     }
 }
 
+/// The meaning of the time in a timer's new setting.
+#[derive(Clone, Copy)]
+struct Origin {
+    /// The value that stands for the present.
+    present: Nanos,
+    is_wall_time: bool,
+}
+
+impl Origin {
+    const RELATIVE: Origin = Origin { present: 0, is_wall_time: false };
+
+    fn new(is_absolute: bool, clock: i32, reading: Nanos) -> Self {
+        if !is_absolute {
+            return Origin::RELATIVE;
+        }
+        Origin { present: reading, is_wall_time: is_wall_clock(clock) }
+    }
+}
+
 /// Writes a timer's setting to `old`, and replaces it with `new`. Either pointer may be null.
-/// `origin` is the value in `new` that stands for `now`, which is 0 for a relative time.
 fn exchange<T: Time>(
     call: Call,
     timer: &mut Timer,
     now: Nanos,
-    origin: Nanos,
+    origin: Origin,
     new: Pointer<Setting<T>>,
     old: Pointer<Setting<T>>,
 ) -> CallResult {
@@ -384,8 +409,10 @@ fn exchange<T: Time>(
     if let Some([interval, first]) = call.memory.read_optional(new)? {
         let interval = interval.to_nanos().ok_or(Break::Errno(EINVAL))?;
         let first = first.to_nanos().ok_or(Break::Errno(EINVAL))?;
-        let expires_at = (first > 0).then(|| now.saturating_add(first).saturating_sub(origin));
+        let expires_at =
+            (first > 0).then(|| now.saturating_add(first).saturating_sub(origin.present));
         *timer = Timer::new(expires_at, interval);
+        timer.follows_wall_clock = origin.is_wall_time;
     }
 
     call.memory.write_optional(old, &previous)?;

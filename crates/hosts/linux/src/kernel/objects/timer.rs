@@ -1,4 +1,4 @@
-//! Timers that send a signal or make a descriptor readable.
+//! Timers that send a signal or make a descriptor readable, and the effect of clock jumps on them.
 
 use std::cell::RefCell;
 use std::rc::{Rc, Weak};
@@ -22,13 +22,21 @@ pub(crate) struct Timer {
     pub(crate) expires_at: Option<Nanos>,
     /// The period, or 0 for a one-shot timer.
     pub(crate) interval: Nanos,
+    /// Whether the timer was set to a time on the wall clock, and moves when that jumps.
+    pub(crate) follows_wall_clock: bool,
     /// The time before which it is not worth waking up for the next expiration.
     rests_until: Nanos,
 }
 
 impl Timer {
     pub(crate) fn new(expires_at: Option<Nanos>, interval: Nanos) -> Self {
-        Timer { expires_at, interval, rests_until: 0 }
+        Timer { expires_at, interval, follows_wall_clock: false, rests_until: 0 }
+    }
+
+    fn follow_jump(&mut self, by: i64) {
+        if self.follows_wall_clock {
+            self.expires_at = self.expires_at.map(|at| at.saturating_add_signed(-by));
+        }
     }
 
     /// Returns the time until the next expiration, or 0 if the timer is disarmed.
@@ -87,12 +95,24 @@ pub(crate) struct TimerDescriptor {
     pub(crate) clock: i32,
     /// The number of expirations that have not been read.
     pub(crate) expirations: u64,
+    /// Whether the timer was set with `TFD_TIMER_CANCEL_ON_SET`.
+    pub(crate) cancels_on_jump: bool,
+    /// Whether the next read must report a jump of the wall clock.
+    pub(crate) is_canceled: bool,
     edges: u64,
 }
 
 impl TimerDescriptor {
     pub(crate) fn readiness(&self) -> Readiness {
-        Readiness::new(self.expirations > 0, false, self.edges)
+        Readiness::new(self.expirations > 0 || self.is_canceled, false, self.edges)
+    }
+
+    fn follow_jump(&mut self, by: i64) {
+        self.timer.follow_jump(by);
+        if self.cancels_on_jump {
+            self.is_canceled = true;
+            self.edges += 1;
+        }
     }
 
     /// Counts the expirations up to `now`. Returns whether there were any.
@@ -110,8 +130,14 @@ pub(crate) struct TimerDescriptors(Vec<Weak<RefCell<TimerDescriptor>>>);
 
 impl TimerDescriptors {
     pub(crate) fn create(&mut self, clock: i32) -> Rc<RefCell<TimerDescriptor>> {
-        let descriptor =
-            TimerDescriptor { timer: Timer::default(), clock, expirations: 0, edges: 0 };
+        let descriptor = TimerDescriptor {
+            timer: Timer::default(),
+            clock,
+            expirations: 0,
+            cancels_on_jump: false,
+            is_canceled: false,
+            edges: 0,
+        };
         let descriptor = Rc::new(RefCell::new(descriptor));
         self.0.retain(|other| other.strong_count() > 0);
         self.0.push(Rc::downgrade(&descriptor));
@@ -124,6 +150,34 @@ impl TimerDescriptors {
 }
 
 impl Kernel {
+    /// Sets the wall clock, so that it would have shown `epoch` at the local time 0.
+    ///
+    /// Waits and timers for a time of day stay with that time, as POSIX requires. After a jump back by
+    /// ten seconds, they thus end ten seconds later. Those for a duration are not affected.
+    pub fn set_epoch(&mut self, epoch: Nanos) {
+        let by = self.clock.set_epoch(epoch);
+        if by == 0 {
+            return;
+        }
+
+        for thread in self.threads.values_mut() {
+            if thread.call_state.follows_wall_clock
+                && let Some(blocked) = &mut thread.blocked
+            {
+                blocked.deadline = blocked.deadline.map(|at| at.saturating_add_signed(-by));
+                thread.call_state.deadline = blocked.deadline;
+            }
+        }
+
+        for process in self.processes.values_mut() {
+            process.timers.values_mut().for_each(|entry| entry.timer.follow_jump(by));
+        }
+        for descriptor in self.timer_descriptors.iter() {
+            descriptor.borrow_mut().follow_jump(by);
+        }
+        self.scheduler.notify();
+    }
+
     /// Returns the monotonic time at which [`fire_timers`](Self::fire_timers) must next be called.
     pub(crate) fn next_timer(&self) -> Option<Nanos> {
         let descriptors =

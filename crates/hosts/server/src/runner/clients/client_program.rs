@@ -87,7 +87,7 @@ pub(crate) struct ClientProgram {
 
 impl ClientProgram {
     pub(crate) fn start(wire: Wire, launch: &Launch, now: Nanos, seed: u64) -> Result<Self, Exit> {
-        let epoch = wire.deployment.config.calibration.epoch;
+        let epoch = wire.deployment.epoch_of(wire.node);
         let wall_time = epoch + now;
         let mut files = files::create(seed, wall_time);
         files::add_config_files(&mut files, &launch.files, wall_time);

@@ -38,7 +38,7 @@ pub(super) struct NodeMachine {
     pub(super) phase: Phase,
     /// The source of the node's own choices, and of the seeds of its kernels.
     pub(super) random: Box<dyn Random>,
-    /// The node's local time.
+    /// The node's local time, which drifts but never jumps.
     pub(super) now: Nanos,
     pub(super) release: Release,
     /// The nodes that the next command names as the members.
@@ -70,7 +70,7 @@ impl NodeMachine {
         let mut kernel = Kernel::new(Machine {
             id: boot.id,
             user: config.description.user,
-            epoch: config.calibration.epoch,
+            epoch: deployment.epoch_of(boot.id),
             now: 0,
             fs: files,
             net: Network::new(boot.id, 0, 0),
@@ -368,7 +368,7 @@ pub(super) fn mount(
     effects: &Effects<Packet>,
     is_new: bool,
 ) -> Result<FileSystem, Exit> {
-    let now = deployment.config.calibration.epoch + boot.now;
+    let now = deployment.epoch_of(boot.id) + boot.now;
     let mut files = files::create(boot.random.next_u64(), now);
     if !is_new {
         files.load(data_directory(&files), effects.disk(), now);

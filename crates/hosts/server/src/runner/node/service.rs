@@ -53,8 +53,7 @@ impl Service {
     pub(super) fn connect(&mut self, machine: &mut NodeMachine, incarnation: u64) {
         let config = &machine.deployment.config;
         if let Some((mut client, mut net)) = self.parked.borrow_mut().remove(&machine.id) {
-            // The node has one timer for the deadlines of both kernels, so their clocks must agree.
-            machine.kernel.clock.continue_from(&mut client.kernel.clock, machine.now);
+            client.kernel.set_epoch(machine.deployment.epoch_of(machine.id));
             net.restart(incarnation);
             machine.kernel.net = net;
             self.client = Client::Program(client);
