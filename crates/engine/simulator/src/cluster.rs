@@ -190,6 +190,7 @@ impl Cluster {
             Ok(Ok(system)) => {
                 let node = &mut self[id];
                 node.system.start(system);
+                node.left_stack = None;
                 node.lifecycle = NodeLifecycle::Up;
                 node.run_until_blocked(world);
             }
@@ -458,11 +459,7 @@ impl Cluster {
 
         // Drop the message if the receiver is down, detects corruption or, on a lossy link, is full.
         if !self[to].is_up() {
-            self.drop_message(world, &arrival, DropReason::Down, 0);
-            if !self[to].is_silent(world) {
-                self[from].notify_link_state(world, to, false, arrival.cause);
-            }
-            return;
+            return self.deliver_to_stopped_node(world, arrival);
         }
         if let Some(random) = arrival.corruption {
             match self[to].corrupt_message(world, &arrival.body, random) {
@@ -475,6 +472,25 @@ impl Cluster {
         }
 
         self.hand_over(world, arrival);
+    }
+
+    /// Drops a message for a node that is down, unless its machine still answers.
+    fn deliver_to_stopped_node(&mut self, world: &mut World<'_>, arrival: Arrival) {
+        let MessageId { from, to, .. } = arrival.message;
+        if self[to].left_stack.is_none() {
+            self.drop_message(world, &arrival, DropReason::Down, 0);
+
+            // A library's transport is assumed to find out by itself. A server brings its own, and a
+            // machine without power gives that no sign.
+            if !world.contract().server.has_kernel {
+                self[from].notify_link_state(world, to, false, arrival.cause);
+            }
+        } else if arrival.corruption.is_some() {
+            self.drop_message(world, &arrival, DropReason::Corrupt, 0);
+        } else {
+            let cause = world.receive(arrival.receipt(), arrival.cause);
+            self[to].run_network_stack(world, Some((from, arrival.body)), cause);
+        }
     }
 
     /// Passes a message that has survived the network to its receiver, and notifies its sender.

@@ -12,6 +12,7 @@ use std::any::Any;
 use std::fmt;
 use std::rc::Rc;
 
+use squall_system::server_contract::{NetworkStack, StackTurn};
 use squall_system::{
     BootContext, ConfigOverrides, DecodeError, Effect, Effects, EntryFingerprint, Halt, Input,
     MemoryUsage, MessageSummary, Nanos, NodeId, NodeSet, NodeStatus, SharedFiles, System, Timer,
@@ -39,6 +40,10 @@ pub(crate) trait Instance {
     fn handle(&mut self, now: Nanos, input: Input<Message>);
     fn flush(&mut self, now: Nanos);
     fn clock_jumped(&mut self, by: i64);
+    fn leave_network_stack(
+        &mut self,
+        unsent: Vec<(NodeId, Message)>,
+    ) -> Option<Box<dyn NetworkStack<Message>>>;
     fn status(&self) -> NodeStatus;
     fn entry(&self, index: u64) -> Option<EntryFingerprint>;
     fn memory_usage(&self) -> Vec<MemoryUsage>;
@@ -171,6 +176,16 @@ impl<S: System + 'static> Instance for TypedInstance<S> {
         self.system.clock_jumped(by);
     }
 
+    fn leave_network_stack(
+        &mut self,
+        unsent: Vec<(NodeId, Message)>,
+    ) -> Option<Box<dyn NetworkStack<Message>>> {
+        let unsent =
+            unsent.into_iter().map(|(to, message)| (to, TypedMessage::<S>::unbox(message)));
+        let stack = self.system.leave_network_stack(unsent.collect())?;
+        Some(Box::new(TypedStack::<S>(stack)))
+    }
+
     fn status(&self) -> NodeStatus {
         self.system.status()
     }
@@ -185,6 +200,18 @@ impl<S: System + 'static> Instance for TypedInstance<S> {
 
     fn decode(&self, bytes: &[u8]) -> Result<Message, DecodeError> {
         S::decode(bytes).map(TypedMessage::<S>::boxed)
+    }
+}
+
+struct TypedStack<S: System>(Box<dyn NetworkStack<S::Message>>);
+
+impl<S: System + 'static> NetworkStack<Message> for TypedStack<S> {
+    fn run(&mut self, now: Nanos, arrival: Option<(NodeId, Message)>) -> StackTurn<Message> {
+        let arrival = arrival.map(|(from, packet)| (from, TypedMessage::<S>::unbox(packet)));
+        let StackTurn { packets, wake_after } = self.0.run(now, arrival);
+        let packets =
+            packets.into_iter().map(|(to, packet)| (to, TypedMessage::<S>::boxed(packet)));
+        StackTurn { packets: packets.collect(), wake_after }
     }
 }
 

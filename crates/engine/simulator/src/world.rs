@@ -992,6 +992,8 @@ pub(crate) enum ScheduledEvent {
     /// A node that was removed from the cluster restarts, provided that another node still
     /// considers it a member.
     Recall { node: NodeId, incarnation: u64 },
+    /// The network stack of a node whose server has ended takes a turn.
+    NetworkStack { node: NodeId },
     /// The operator takes a turn.
     Operator,
     /// A message between the operator and a node arrives.

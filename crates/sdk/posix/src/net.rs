@@ -9,13 +9,13 @@
 //!
 //! A connection gives up on a silent peer as on Linux, and its [`Timeouts`] say when.
 //!
-//! When a process dies, Linux closes its connections. A node that is down can't send anything, so
-//! that happens at its restart instead. Every packet names the sender's incarnation, and a node that
-//! hears from a newer incarnation of a peer resets its connections to the older one.
+//! A server's stack outlives its processes, and finishes their connections. A machine that loses power
+//! closes nothing, and forgets its connections. They stay *half-open* at its peers, until a segment of
+//! theirs reaches the restarted machine, which answers with a reset (RFC 9293 §3.5.1).
 //!
-//! A machine that loses power closes nothing, and forgets its connections. They stay *half-open* at
-//! its peers, until a segment of theirs reaches the restarted machine, which answers with a reset
-//! (RFC 9293 §3.5.1).
+//! A tokio application gets a new stack at each start instead. Every packet names the sender's
+//! incarnation, and a node that hears from a newer one of such a peer resets its connections to the
+//! older one.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::fmt;
@@ -140,7 +140,6 @@ pub struct Packet {
 
 #[derive(Clone)]
 enum Body {
-    Restarted,
     Datagram {
         from: SocketAddrV4,
         to: SocketAddrV4,
@@ -166,6 +165,7 @@ enum Segment {
         offset: u64,
         bytes: Arc<[u8]>,
         is_last: bool,
+        is_retransmission: bool,
         ack: u64,
     },
     /// Acknowledges the `SynAck` and this many bytes.
@@ -181,7 +181,6 @@ impl Packet {
     /// Returns the name and size under which traces record the packet.
     pub fn summary(&self) -> MessageSummary {
         let (name, len) = match &self.body {
-            Body::Restarted => ("Restarted", 0),
             Body::Datagram { bytes, .. } => ("Udp", bytes.len()),
             Body::Segment { segment, .. } => match segment {
                 Segment::Syn { .. } => ("TcpSyn", 0),
@@ -198,6 +197,12 @@ impl Packet {
             .with_bytes((HEADER_BYTES + len) as u32)
     }
 
+    /// Returns whether this packet for the node `to` is a segment that `end` sends.
+    fn is_from(&self, end: End, to: NodeId) -> bool {
+        let Body::Segment { id, is_from_client, .. } = self.body else { return false };
+        end == End { peer: to, id, is_client: is_from_client }
+    }
+
     /// Returns whether the packet carries bytes that a program has sent.
     pub fn has_data(&self) -> bool {
         self.summary().bytes as usize > HEADER_BYTES
@@ -207,7 +212,6 @@ impl Packet {
 impl fmt::Display for Packet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         match &self.body {
-            Body::Restarted => Ok(()),
             Body::Datagram { to, bytes, .. } => {
                 write!(f, "to port {}: \"{}\"", to.port(), bytes.escape_ascii())
             }
@@ -501,7 +505,7 @@ impl Connection {
     }
 
     /// Returns the segments for the unacknowledged bytes from position `start` on.
-    fn segments(&mut self, start: usize) -> Vec<Segment> {
+    fn segments(&mut self, start: usize, is_retransmission: bool) -> Vec<Segment> {
         let ack = self.received;
 
         let offset = self.acknowledged + start as u64;
@@ -514,6 +518,7 @@ impl Connection {
             offset,
             bytes: bytes.into(),
             is_last,
+            is_retransmission,
             ack,
         };
         data.chain(end).map(segment).collect()
@@ -626,29 +631,61 @@ impl Network {
         Network { has_operator: true, ..self }
     }
 
-    /// Turns this into the stack of a later incarnation, for a program that outlives the node's
-    /// crash. Its connections fail, and its bound addresses remain.
-    pub fn restart(&mut self, incarnation: u64) {
+    /// Turns this into the stack of a machine whose power has failed before its start number
+    /// `incarnation`. Does nothing if it already is.
+    ///
+    /// The connections fail, and stay half-open at the peers. Bound addresses remain, for a program
+    /// that outlives the failure.
+    pub fn lose_power_before(&mut self, incarnation: u64) {
+        if incarnation == self.incarnation {
+            return;
+        }
+
         self.connections.values_mut().for_each(Connection::fail);
         self.accepted.clear();
         self.packets_received += 1;
         self.incarnation = incarnation;
+        self.powered_since = incarnation;
         self.outgoing.clear();
     }
 
-    /// Makes the peers reset their connections to the node's earlier incarnations, from
-    /// `powered_since` on. The ones before that were lost in a power failure, and stay half-open.
-    pub fn announce_restart(&mut self, powered_since: u64) {
-        self.powered_since = powered_since;
-        if powered_since == self.incarnation {
+    /// Closes every connection that a program still holds.
+    pub fn close_all(&mut self) {
+        let is_held = |connection: &Connection| {
+            connection.closed_at.is_none() && !connection.awaits_handshake
+        };
+        let held = self.connections.iter().filter(|(_, connection)| is_held(connection));
+        for end in held.map(|(end, _)| *end).collect::<Vec<_>>() {
+            self.close(end);
+        }
+    }
+
+    /// Takes back a packet that never left for `peer`, because its sender was killed first.
+    ///
+    /// If the packet has new data for a closed connection, the stream now ends before that data. The
+    /// kill has also discarded whatever led up to the write, so a retransmission could promise the
+    /// peer something that never happened.
+    pub fn withdraw(&mut self, peer: NodeId, packet: Packet) {
+        let Body::Segment { id, is_from_client, ref segment, .. } = packet.body else { return };
+        let end = End { peer, id, is_client: is_from_client };
+        let offset = match *segment {
+            Segment::Data { offset, is_retransmission: false, .. } => offset,
+            // Nothing would repeat a reset.
+            Segment::Reset => return self.outgoing.push((peer, packet)),
+            _ => return,
+        };
+
+        let Some(connection) = self.connections.get_mut(&end) else { return };
+        let is_closing = connection.closed_at.is_some() && connection.error.is_none();
+        if !is_closing || connection.sent_end < Some(offset) {
             return;
         }
+        connection.unacknowledged.truncate((offset - connection.acknowledged) as usize);
+        connection.sent_end = None;
 
-        for peer in 1..=self.nodes {
-            if peer != self.node {
-                self.emit(peer, Body::Restarted);
-            }
-        }
+        // Replace the end of the stream, which the kill has queued.
+        self.outgoing.retain(|(to, queued)| !queued.is_from(end, *to));
+        self.shut_down(end);
     }
 
     /// Lets `seed` choose whether, and where, reads and writes are [cut short](Self::shorten).
@@ -874,10 +911,20 @@ impl Network {
         true
     }
 
+    /// Sends the unacknowledged bytes from position `start` on for the first time.
     fn transmit(&mut self, end: End, start: usize) {
+        let segments = self.connection_mut(end).segments(start, false);
+        self.send_data(end, segments);
+    }
+
+    fn retransmit(&mut self, end: End) {
+        let segments = self.connection_mut(end).segments(0, true);
+        self.send_data(end, segments);
+    }
+
+    fn send_data(&mut self, end: End, segments: Vec<Segment>) {
         let now = self.now;
         let connection = self.connection_mut(end);
-        let segments = connection.segments(start);
         if !segments.is_empty() {
             // Each segment carries an acknowledgment, which replaces the delayed one.
             connection.ack_at = None;
@@ -924,7 +971,6 @@ impl Network {
         }
 
         match body {
-            Body::Restarted => {}
             Body::Datagram { from, to, bytes } => {
                 if let Some(queue) = self.datagrams.route(to)
                     && queue.items.len() < MAX_QUEUED_DATAGRAMS
@@ -1038,8 +1084,8 @@ impl Network {
             Segment::Syn { .. } | Segment::Reset => {}
             Segment::SynAck | Segment::Probe => self.acknowledge(end),
             Segment::Ack(count) => connection.on_ack(count, now),
-            Segment::WindowUpdate => self.transmit(end, 0),
-            Segment::Data { offset, bytes, is_last, ack } => {
+            Segment::WindowUpdate => self.retransmit(end),
+            Segment::Data { offset, bytes, is_last, ack, .. } => {
                 let is_ordinary =
                     offset == connection.received && (1..MAX_SEGMENT_BYTES).contains(&bytes.len());
                 connection.on_ack(ack, now);
@@ -1125,7 +1171,7 @@ impl Network {
         if connection.awaits_handshake {
             self.send(end, Segment::SynAck);
         } else if connection.is_established() {
-            self.transmit(end, 0);
+            self.retransmit(end);
         } else {
             let syn = Segment::Syn { from: connection.local, to: connection.remote };
             self.send(end, syn);
@@ -1211,7 +1257,7 @@ mod tests {
 
         fn restart_server(&mut self, incarnation: u64, powered_since: u64) {
             self.server = Network::new(2, 2, incarnation);
-            self.server.announce_restart(powered_since);
+            self.server.powered_since = powered_since;
         }
 
         fn client_error(&self) -> Option<Error> {
@@ -1363,18 +1409,41 @@ mod tests {
     }
 
     #[test]
-    fn restart_without_a_power_failure_resets_idle_connections() {
+    fn any_packet_from_a_new_stack_resets_idle_connections_unless_the_power_has_failed() {
         let mut pair = Pair::new();
         pair.restart_server(1, 0);
+        pair.server.connect(SocketAddrV4::new(address_of(1), 80)).unwrap();
         pair.settle();
         assert_eq!(pair.client_error(), Some(Error::Reset));
+    }
+
+    #[test]
+    fn killed_sender_delivers_the_data_that_has_left_it_once_and_then_ends_the_stream() {
+        let mut pair = Pair::new();
+        pair.client.write(pair.sending, b"lost ").unwrap();
+        pair.client.outgoing.clear();
+
+        // Neither the retransmission nor the later writes get as far as the network.
+        pair.client.advance(MIN_RETRANSMIT);
+        pair.client.write(pair.sending, b"never ").unwrap();
+        pair.client.write(pair.sending, b"sent").unwrap();
+        let unsent = std::mem::take(&mut pair.client.outgoing);
+        pair.client.close_all();
+        for (peer, packet) in unsent {
+            pair.client.withdraw(peer, packet);
+        }
+
+        pair.run_until(2 * SECOND);
+        assert_eq!(pair.server.read(pair.receiving, 99), b"lost ");
+        let connection = pair.server.connection(pair.receiving);
+        assert_eq!((connection.is_at_end, connection.error), (true, None));
     }
 
     #[test]
     fn connection_is_half_open_after_a_power_failure_until_it_sends_any_segment() {
         for segment in [Segment::Probe, Segment::Ack(1), Segment::WindowUpdate] {
             let mut pair = Pair::new();
-            pair.restart_server(1, 1);
+            pair.server.lose_power_before(1);
             assert!(pair.server.outgoing.is_empty());
 
             // Neither a later restart nor another connection reveals anything about the old one.

@@ -199,6 +199,17 @@ pub trait System: Sized {
         let _ = by;
     }
 
+    /// Returns the part of a server's machine that outlives its processes, which are about to end.
+    /// The `unsent` messages, each with its recipient, were queued but will never leave.
+    #[doc(hidden)]
+    fn leave_network_stack(
+        &mut self,
+        unsent: Vec<(NodeId, Self::Message)>,
+    ) -> Option<Box<dyn server_contract::NetworkStack<Self::Message>>> {
+        let _ = unsent;
+        None
+    }
+
     /// Returns the node's current Raft state. Called frequently, so it must be cheap.
     ///
     /// The default implementation reports nothing. Faults then cannot target the leader unless the

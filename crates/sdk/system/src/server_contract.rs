@@ -3,7 +3,7 @@
 //! **This module is internal to Squall**, and may change in any release. Its values come from a
 //! server's description and trial, so an adapter never sets them.
 
-use crate::{Nanos, NodeSet, OpKinds, Refusal};
+use crate::{Nanos, NodeId, NodeSet, OpKinds, Refusal};
 
 /// The properties of a server binary that affect how the engine runs and judges it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -29,7 +29,8 @@ pub struct ServerContract {
     /// Whether each node is a whole machine with a Linux kernel.
     ///
     /// Its `now` is a monotonic time, and it derives its wall clock from the jumps. A sync that it
-    /// submits on its own holds up no later submission, and may complete after it.
+    /// submits on its own holds up no later submission, and may complete after it. Its
+    /// [`NetworkStack`] tells the peers that its server has ended, and the simulator doesn't.
     pub has_kernel: bool,
     /// Whether the cluster adds the nodes that it discovers, without being asked. It may then also
     /// undo a removal.
@@ -76,4 +77,19 @@ pub enum Replacement {
     Rejoin,
     /// The node starts on the empty disk, and stays a member.
     Restart,
+}
+
+/// The network stack of a machine whose server has ended. It finishes the server's connections and
+/// refuses new ones, until the node restarts or loses power.
+pub trait NetworkStack<M> {
+    /// Handles the timers that are due at the local time `now`, and a packet with its sender.
+    fn run(&mut self, now: Nanos, arrival: Option<(NodeId, M)>) -> StackTurn<M>;
+}
+
+/// The result of [`NetworkStack::run`].
+pub struct StackTurn<M> {
+    /// The packets to send, each with its recipient.
+    pub packets: Vec<(NodeId, M)>,
+    /// The local time until the stack must run again, in nanoseconds, if it has a timer.
+    pub wake_after: Option<Nanos>,
 }

@@ -23,6 +23,7 @@
 
 mod disk_io;
 mod messaging;
+mod network_stack;
 mod storage_calls;
 mod termination;
 
@@ -141,6 +142,8 @@ pub(crate) struct SimNode {
     pub(crate) durability: Durability,
     pub(crate) clock: Clock,
     pub(crate) crashes: PendingCrashes,
+    /// The network stack that a server has left behind, until the node restarts or loses power.
+    pub(super) left_stack: Option<network_stack::LeftStack>,
     paths: PathChecker,
 }
 
@@ -174,6 +177,7 @@ impl SimNode {
             durability: Durability::default(),
             clock: Clock::new(world.plan),
             crashes: PendingCrashes::default(),
+            left_stack: None,
             paths: PathChecker::default(),
         }
     }
@@ -347,9 +351,11 @@ impl SimNode {
         self.handle_immediately(world, input, None, cause);
     }
 
-    /// Delivers a message from the operator, unless the node is down or its mailbox is full.
+    /// Delivers a message from the operator, unless the node's mailbox is full.
     pub(crate) fn handle_operator_message(&mut self, world: &mut World<'_>, message: Message) {
-        if self.is_up() && !self.is_full(world) {
+        if !self.is_up() {
+            self.run_network_stack(world, Some((OPERATOR, message)), Event::NO_CAUSE);
+        } else if !self.is_full(world) {
             self.handle_message(world, OPERATOR, message, Event::NO_CAUSE);
         }
     }

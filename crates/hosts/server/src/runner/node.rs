@@ -7,10 +7,12 @@
 //! * [`service`] passes requests to the server, and turns its responses into replies.
 //! * [`outbox`] holds packets and replies back until they may be observed.
 //! * [`halt`] collects the evidence about an exit.
+//! * [`network`] keeps the TCP stack running while the server is down.
 
 mod halt;
 mod joining;
 mod machine;
+mod network;
 mod outbox;
 mod service;
 mod startup;
@@ -22,13 +24,15 @@ use squall_linux::{Exit, Kernel};
 use squall_posix::fs::is_formatted;
 use squall_posix::net::{Network, Packet};
 use squall_system::options::MILLISECOND;
+use squall_system::server_contract::NetworkStack;
 use squall_system::{
     BootContext, ConfigOverrides, Contract, DiskFailure, Effects, Halt, HaltReason, Input,
-    MessageSummary, Nanos, NodeStatus, System, Timer,
+    MessageSummary, Nanos, NodeId, NodeStatus, System, Timer,
 };
 
 use self::halt::runner_error;
 use self::machine::{NodeMachine, Phase};
+use self::network::{ParkedStack, ParkedStacks};
 use self::service::{ParkedClients, Service};
 use super::deployment::Deployment;
 
@@ -44,12 +48,18 @@ const MAX_BOOT_TIME: Nanos = MILLISECOND;
 pub(super) struct NodeConfig {
     deployment: Rc<Deployment>,
     parked: ParkedClients,
+    stacks: ParkedStacks,
     overrides: ConfigOverrides,
 }
 
 impl NodeConfig {
     pub(super) fn new(deployment: Rc<Deployment>) -> Self {
-        NodeConfig { deployment, parked: Rc::default(), overrides: ConfigOverrides::default() }
+        NodeConfig {
+            deployment,
+            parked: Rc::default(),
+            stacks: ParkedStacks::default(),
+            overrides: ConfigOverrides::default(),
+        }
     }
 }
 
@@ -57,6 +67,9 @@ impl NodeConfig {
 pub(super) struct ServerNode {
     machine: NodeMachine,
     service: Service,
+    stacks: ParkedStacks,
+    /// The packets that the simulator has given back, because the server ends before they leave.
+    unsent: Vec<(NodeId, Packet)>,
     /// The monotonic time for which [`WAKE`] is set.
     wake_at: Option<Nanos>,
 }
@@ -79,7 +92,7 @@ impl System for ServerNode {
         effects: &Effects<Packet>,
     ) -> Result<Self, Halt> {
         // Refuse to start if the disk was lost. A replacement differs in that it has no prior state.
-        let NodeConfig { deployment, parked, overrides } = config;
+        let NodeConfig { deployment, parked, stacks, overrides } = config;
         let is_new = !is_formatted(&effects.disk());
         if is_new && boot.has_prior_state {
             let detail = "its disk was lost".to_owned();
@@ -96,17 +109,22 @@ impl System for ServerNode {
         }
 
         // Create the machine, which has no processes yet.
-        let incarnation = boot.incarnation;
         let entry = startup::Entry::of(deployment, &boot);
         let machine = NodeMachine::new(deployment, overrides, boot, files).map_err(runner_error)?;
         let service = Service::new(Rc::clone(parked));
-        let mut node = ServerNode { machine, service, wake_at: None };
+        let mut node = ServerNode {
+            machine,
+            service,
+            stacks: stacks.clone(),
+            unsent: Vec::new(),
+            wake_at: None,
+        };
 
         // Prepare a new node's files while it has no network, and then start the server.
         if is_new {
             startup::set_up(&mut node.machine, entry).map_err(runner_error)?;
         }
-        node.connect(incarnation);
+        node.connect();
         startup::start(&mut node.machine, &node.service, entry).map_err(runner_error)?;
 
         // Format a new disk. The server only runs once this submission, even if empty, has completed.
@@ -132,7 +150,6 @@ impl System for ServerNode {
         match input {
             Input::Timer(_) => self.wake_at = None,
             Input::Message { from, message } => machine.kernel.net.receive(from, message),
-            Input::Link { peer, up: false } => machine.kernel.net.peer_is_down(peer),
             Input::Request { id, request } => self.service.start_request(machine, id, request),
             Input::Completed { token, failure } => self.finish_submission(token, failure, effects),
             Input::Stop => self.stop(effects),
@@ -206,6 +223,14 @@ impl System for ServerNode {
         }
     }
 
+    fn leave_network_stack(
+        &mut self,
+        unsent: Vec<(NodeId, Packet)>,
+    ) -> Option<Box<dyn NetworkStack<Packet>>> {
+        self.unsent = unsent;
+        Some(Box::new(ParkedStack { stacks: self.stacks.clone(), node: self.machine.id }))
+    }
+
     fn status(&self) -> NodeStatus {
         self.machine.log.borrow().status
     }
@@ -221,7 +246,7 @@ impl System for ServerNode {
 
 impl ServerNode {
     /// Connects the machine to the operator, to the network and to its client.
-    fn connect(&mut self, incarnation: u64) {
+    fn connect(&mut self) {
         let machine = &mut self.machine;
         let deployment = Rc::clone(&machine.deployment);
         let config = &deployment.config;
@@ -230,10 +255,9 @@ impl ServerNode {
         machine.record().record_boot();
         deployment.show(|activity| activity.clues.record_boot(machine.id));
 
-        // Set up the network. A client program from an earlier boot brings its own, with its sockets.
-        machine.kernel.net = Network::new(machine.id, config.nodes, incarnation).with_operator();
-        self.service.connect(machine, incarnation);
-        machine.kernel.net.announce_restart(deployment.reporter.powered_since(machine.id));
+        // Set up the network, which may still be finishing the connections of an earlier boot.
+        machine.kernel.net = self.stacks.take(&deployment, machine.id);
+        self.service.connect(machine);
         if config.survey.is_none() {
             machine.kernel.net.choose_short_transfers(machine.random.next_u64());
         }
@@ -319,7 +343,20 @@ impl ServerNode {
 impl Drop for ServerNode {
     fn drop(&mut self) {
         halt::report_thread_panics(&self.machine, Nanos::MAX);
-        self.machine.shut_down();
-        self.service.park(&mut self.machine);
+
+        // Find the packets that are still on the node, before the kill adds its own.
+        let machine = &mut self.machine;
+        machine.outbox.collect_packets(&mut machine.kernel.net);
+        self.unsent.extend(machine.outbox.take_packets());
+
+        machine.shut_down();
+        self.service.park(machine);
+
+        // Leave the stack running, without the writes that came too late.
+        let mut net = std::mem::replace(&mut machine.kernel.net, Network::new(0, 0, 0));
+        for (peer, packet) in self.unsent.drain(..) {
+            net.withdraw(peer, packet);
+        }
+        self.stacks.park(machine.id, net);
     }
 }

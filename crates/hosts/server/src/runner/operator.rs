@@ -188,6 +188,8 @@ pub(super) struct OperatorMachine {
     duties: BTreeMap<Purpose, Duty>,
     /// The time at which each node was first seen to listen, which decides when `init` begins.
     first_listened_at: BTreeMap<NodeId, Nanos>,
+    /// Each node's first incarnation since a power failure, as of the last time that it was up.
+    powered_since: BTreeMap<NodeId, u64>,
     has_begun_init: bool,
     awaits_workload: bool,
     comparison: Option<Comparison>,
@@ -222,6 +224,7 @@ impl OperatorMachine {
             started: 0,
             duties: BTreeMap::new(),
             first_listened_at: BTreeMap::new(),
+            powered_since: BTreeMap::new(),
             has_begun_init: false,
             awaits_workload: false,
             comparison: None,
@@ -296,7 +299,15 @@ impl OperatorMachine {
         if readiness.take_unseen_boot() || !is_up {
             readiness.enter(ReadinessStage::Starting);
             self.cancel(|purpose| [Purpose::OnStart(node), Purpose::Ready(node)].contains(purpose));
+        }
+
+        // A program without timeouts would wait forever on a machine that has lost power.
+        let powered_since = deployment.reporter.powered_since(node);
+        if self.powered_since.get(&node) != Some(&powered_since) {
             self.net.peer_is_down(node);
+            if is_up {
+                self.powered_since.insert(node, powered_since);
+            }
         }
 
         // Run `on-start` once the server listens. The description's actions are only for voters.

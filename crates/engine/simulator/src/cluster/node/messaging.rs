@@ -118,15 +118,6 @@ impl SimNode {
         }
     }
 
-    /// Returns `true` if the senders of messages to this node, which is down, don't learn of that.
-    ///
-    /// A library's transport is assumed to find out by itself. A server brings its own transport, and
-    /// a machine without power gives that no sign.
-    pub(in crate::cluster) fn is_silent(&self, world: &World<'_>) -> bool {
-        world.checker().has_operator()
-            && world.instrumentation.powered_since(self.id) == Some(self.incarnation)
-    }
-
     /// Returns `true` if the mailbox is at capacity.
     pub(in crate::cluster) fn is_full(&self, world: &World<'_>) -> bool {
         let capacity = match world.phases.ideal_timeout {

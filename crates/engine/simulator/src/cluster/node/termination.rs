@@ -116,6 +116,11 @@ impl SimNode {
             (EffectStage::After, Effect::Reply { request, reply }) => {
                 self.reply(world, *request, reply.clone());
             }
+            // The message joins the others that never leave.
+            (_, Effect::Send { to, message, .. }) => {
+                let message = message.duplicate();
+                self.effects.push_front(Effect::Send { to: *to, message, report: None });
+            }
             _ => self.crash_at(world, armed, effect),
         }
 
@@ -173,6 +178,9 @@ impl SimNode {
         fault: Option<FaultNumber>,
         during: Option<EffectKind>,
     ) {
+        if how != CrashMode::Power {
+            self.keep_network_stack(world);
+        }
         self.clear();
         self.lifecycle = NodeLifecycle::Down;
 
@@ -323,6 +331,7 @@ impl SimNode {
             world.exempt(AppliedExemption::new(exemption, [self.id], detail));
         }
 
+        self.keep_network_stack(world);
         self.clear();
         self.lifecycle = NodeLifecycle::Halted;
 

@@ -6,7 +6,7 @@
 use squall_linux::{Exit, Kernel, WriteBack};
 use squall_posix::net::{Network, Packet};
 use squall_simulator::operator::OPERATOR;
-use squall_system::{DiskFailure, Effect, Effects, Halt, Reply, RequestId};
+use squall_system::{DiskFailure, Effect, Effects, Halt, NodeId, Reply, RequestId};
 
 /// A queue of outputs, each of which waits until the stores before it have been written back.
 #[derive(Default)]
@@ -39,6 +39,16 @@ impl Outbox {
         for (to, message) in net.outgoing.drain(..) {
             self.queued.push(Effect::Send { to, message, report: None });
         }
+    }
+
+    /// Takes the packets that have not been released, oldest first.
+    pub(super) fn take_packets(&mut self) -> Vec<(NodeId, Packet)> {
+        let held = self.held.take().into_iter().flat_map(|(_, outputs)| outputs);
+        let packets = held.chain(self.queued.drain(..)).filter_map(|output| match output {
+            Effect::Send { to, message, .. } => Some((to, message)),
+            _ => None,
+        });
+        packets.collect()
     }
 
     /// Lets the outputs leave, or starts the write-back that they need if the disk is free.

@@ -5,7 +5,6 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use squall_linux::{Exit, Kernel};
-use squall_posix::net::Network;
 use squall_system::{AdminRequest, Nanos, NodeId, Op, Refusal, Reply, Request, RequestId};
 
 use super::machine::NodeMachine;
@@ -18,8 +17,8 @@ use crate::runner::deployment::readiness::Milestone;
 /// The key whose read shows that a node has joined. It is never written.
 const READINESS_KEY: &str = "ready";
 
-/// The client programs of the nodes that are down, each with the network in which it has sockets.
-pub(super) type ParkedClients = Rc<RefCell<BTreeMap<NodeId, (Box<ClientProgram>, Network)>>>;
+/// The client programs of the nodes that are down.
+pub(super) type ParkedClients = Rc<RefCell<BTreeMap<NodeId, Box<ClientProgram>>>>;
 
 /// The client that talks to one node's server, and its requests in flight.
 pub(super) struct Service {
@@ -50,12 +49,10 @@ impl Service {
     }
 
     /// Resumes the node's parked client program, or creates its HTTP client.
-    pub(super) fn connect(&mut self, machine: &mut NodeMachine, incarnation: u64) {
+    pub(super) fn connect(&mut self, machine: &mut NodeMachine) {
         let config = &machine.deployment.config;
-        if let Some((mut client, mut net)) = self.parked.borrow_mut().remove(&machine.id) {
+        if let Some(mut client) = self.parked.borrow_mut().remove(&machine.id) {
             client.kernel.set_epoch(machine.deployment.epoch_of(machine.id));
-            net.restart(incarnation);
-            machine.kernel.net = net;
             self.client = Client::Program(client);
         } else if let Interface::Http(_) = config.description.interface
             && config.port_of(machine.id).is_some()
@@ -65,12 +62,13 @@ impl Service {
         }
     }
 
-    /// Keeps the client program for the node's next boot, with the network that holds its sockets.
+    /// Keeps the client program for the node's next boot, or closes the HTTP client's connections.
     pub(super) fn park(&mut self, machine: &mut NodeMachine) {
         if let Client::Program(mut client) = std::mem::replace(&mut self.client, Client::None) {
             client.abandon_requests();
-            let net = std::mem::replace(&mut machine.kernel.net, Network::new(0, 0, 0));
-            self.parked.borrow_mut().insert(machine.id, (client, net));
+            self.parked.borrow_mut().insert(machine.id, client);
+        } else {
+            machine.kernel.net.close_all();
         }
     }
 
