@@ -327,6 +327,10 @@ pub struct Connection {
     pub readable: VecDeque<u8>,
     /// Whether no more bytes will be added to `readable`.
     pub is_at_end: bool,
+    /// Whether the end of the peer's stream has arrived.
+    pub has_peer_closed: bool,
+    /// Whether the application has shut down the incoming stream.
+    is_read_closed: bool,
     /// Whether a segment has found `readable` full since the last window update.
     has_discarded: bool,
     ack_at: Option<Nanos>,
@@ -356,6 +360,8 @@ impl Connection {
             early: BTreeMap::new(),
             readable: VecDeque::new(),
             is_at_end: false,
+            has_peer_closed: false,
+            is_read_closed: false,
             has_discarded: false,
             ack_at: None,
         }
@@ -383,6 +389,20 @@ impl Connection {
         } else {
             Err(Error::WouldBlock)
         }
+    }
+
+    /// Returns the number of bytes that the peer has yet to acknowledge, as `SIOCOUTQ` does.
+    pub fn unacknowledged_bytes(&self) -> usize {
+        let has_open_end = self.sent_end.is_some_and(|end| end >= self.acknowledged);
+        self.unacknowledged.len() + usize::from(has_open_end)
+    }
+
+    /// Ends the incoming stream. Once the outgoing one has ended too, any new data resets the
+    /// connection.
+    pub fn shut_down_reading(&mut self) {
+        self.is_read_closed = true;
+        self.is_at_end = true;
+        self.edges += 1;
     }
 
     /// Returns at most `len` of the readable bytes, without removing them.
@@ -500,6 +520,7 @@ impl Connection {
             self.readable.extend(new);
             self.received += new.len() as u64 + u64::from(is_last);
             self.is_at_end |= is_last;
+            self.has_peer_closed |= is_last;
             self.edges += 1;
         }
     }
@@ -840,6 +861,7 @@ impl Network {
         {
             let len = connection.unacknowledged.len();
             connection.sent_end = Some(connection.acknowledged + len as u64);
+            connection.edges += 1;
             self.transmit(end, len);
         }
     }
@@ -1089,6 +1111,11 @@ impl Network {
                 let is_ordinary =
                     offset == connection.received && (1..MAX_SEGMENT_BYTES).contains(&bytes.len());
                 connection.on_ack(ack, now);
+
+                let is_new = !bytes.is_empty() && offset + bytes.len() as u64 > connection.received;
+                if is_new && connection.is_read_closed && connection.sent_end.is_some() {
+                    return self.abort(end);
+                }
                 connection.on_data(offset, bytes, is_last);
 
                 if connection.closed_at.is_some() && !connection.readable.is_empty() {

@@ -118,6 +118,12 @@ impl Buffers {
         total.min(MAX_COPY_BYTES)
     }
 
+    /// Returns whether the address and the length of every buffer are multiples of `alignment`.
+    pub(crate) fn is_aligned_to(&self, alignment: u64) -> bool {
+        let mut parts = self.parts.iter().filter(|part| part.len > 0);
+        parts.all(|part| (part.address | part.len).is_multiple_of(alignment))
+    }
+
     /// Returns the pieces that hold at most `len` bytes from `offset` on.
     fn pieces(&self, mut offset: u64, mut len: u64) -> impl Iterator<Item = IoVector> {
         self.parts.iter().map(move |part| {

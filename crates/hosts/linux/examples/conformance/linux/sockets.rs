@@ -101,6 +101,67 @@ cases! {
         show!(listen(new_pipe(0)[0], 1));
     }
 
+    fn shutdown_wakes_an_edge_triggered_epoll() {
+        for how in [SHUT_RD, SHUT_WR, SHUT_RDWR] {
+            let (client, _server) = connection();
+            let epoll = epoll_create1(0);
+            watch(epoll, EPOLL_CTL_ADD, client, EPOLLIN | EPOLLOUT | EPOLLRDHUP | EPOLLET);
+            show!((ready_count(epoll), ready_count(epoll)));
+            shutdown(client, how);
+            show!((ready_count(epoll), events(client)));
+        }
+    }
+
+    fn data_after_a_full_shutdown_resets_the_connection() {
+        signal(SIGPIPE, SIG_IGN);
+        let (client, server) = connection();
+        shutdown(server, SHUT_RDWR);
+        wait_for(client, POLLRDHUP);
+        show!(put(client, "late"));
+        wait_for(client, 0);
+        show!((events(client), put(client, "later")));
+        show!((events(server), get(server, 9), option(server, SOL_SOCKET, SO_ERROR)));
+    }
+
+    fn send_queue_holds_the_unacknowledged_bytes() {
+        let unsent_bytes = |fd| {
+            let mut count = -2;
+            if ioctl(fd, TIOCOUTQ, &mut count) == 0 { count } else { -1 }
+        };
+        show!(unsent_bytes(listening().0));
+        show!(unsent_bytes(bound(SOCK_DGRAM).0));
+
+        let (client, _server) = connection();
+        show!(unsent_bytes(client));
+        fcntl(client, F_SETFL, O_NONBLOCK);
+        while put(client, vec![0; 1 << 16]) > 0 {}
+        show!(unsent_bytes(client) > 0);
+    }
+
+    fn killed_process_ends_its_streams_and_refuses_connections() {
+        for unread in ["", "unread"] {
+            let (listener, port) = listening();
+            let child = spawn(|| {
+                let server = accept(listener, null_mut(), null_mut());
+                if !unread.is_empty() {
+                    wait_for(server, POLLIN);
+                }
+                put(server, "half");
+                pause();
+            });
+            close(listener);
+
+            let client = tcp();
+            connect_to(client, port);
+            put(client, unread);
+            show!(get(client, 9));
+            kill(child, SIGKILL);
+            show!(outcome(child));
+            show!(get(client, 9));
+            show!(connect_to(tcp(), port));
+        }
+    }
+
     fn half_closed_connection_still_receives() {
         handle(SIGPIPE, 0);
         let (client, server) = connection();

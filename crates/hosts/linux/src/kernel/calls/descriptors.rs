@@ -132,6 +132,11 @@ impl Kernel {
                 };
                 call.memory.write(value, &(unread as i32))?;
             }
+            // For a socket, this request is called `SIOCOUTQ`.
+            TIOCOUTQ => {
+                let Object::Socket(socket) = object else { return errno(ENOTTY) };
+                call.memory.write(value, &(socket.unsent_bytes(&self.net)? as i32))?;
+            }
             _ if matches!(object, Object::Socket(_)) => {
                 return query_interface(call, request.into(), value.address, self.net.address());
             }

@@ -6,16 +6,17 @@ use libc::*;
 use squall_posix::fs::{InodeId, OpenFile};
 
 use super::check_flags;
+use super::io::Source;
 use super::mappings::Mapping;
 use crate::abi::{Address, DirectoryEntry, Fd, FileSystemStat, Pointer, Stat, Time, Timespec};
 use crate::kernel::objects::descriptor::{Object, Shared};
 use crate::kernel::objects::disk::Continuation;
 use crate::kernel::{Break, Call, CallResult, Kernel, errno};
-use crate::ptrace::memory::Region;
+use crate::ptrace::memory::{Buffers, Region};
 use crate::ptrace::sys::PAGE_BYTES;
 use crate::volumes::temporary_directory;
 
-/// The alignment that `O_DIRECT` requires of offsets and lengths, in bytes.
+/// The alignment that `O_DIRECT` requires of offsets, lengths and addresses, in bytes.
 const DIRECT_ALIGNMENT: u64 = 512;
 
 /// The major device number of the node's volumes, which Linux reserves for local use.
@@ -37,9 +38,9 @@ pub(super) fn file_system_status() -> FileSystemStat {
     }
 }
 
-/// Checks the offset and length of a transfer, if the description's `flags` have `O_DIRECT`.
-fn check_alignment(flags: i32, offset: u64, len: u64) -> CallResult<()> {
-    let is_aligned = (offset | len).is_multiple_of(DIRECT_ALIGNMENT);
+/// Checks the offset and the buffers of a transfer, if the description's `flags` have `O_DIRECT`.
+fn check_alignment(flags: i32, offset: u64, has_aligned_buffers: bool) -> CallResult<()> {
+    let is_aligned = has_aligned_buffers && offset.is_multiple_of(DIRECT_ALIGNMENT);
     if is_aligned || flags & O_DIRECT == 0 { Ok(()) } else { errno(EINVAL) }
 }
 
@@ -72,12 +73,12 @@ impl Kernel {
         file: &OpenFile,
         flags: i32,
         offset: u64,
-        len: u64,
+        buffers: &Buffers,
     ) -> CallResult<Vec<u8>> {
-        let bytes = self.fs.read(file, offset, len)?;
+        let bytes = self.fs.read(file, offset, buffers.len())?;
         // As on ext4, the end of the file may be unaligned.
         if !bytes.is_empty() {
-            check_alignment(flags, offset, len)?;
+            check_alignment(flags, offset, buffers.is_aligned_to(DIRECT_ALIGNMENT))?;
         }
         Ok(bytes)
     }
@@ -89,7 +90,7 @@ impl Kernel {
         call: Call,
         shared: &Shared,
         position: Option<u64>,
-        data: Vec<u8>,
+        source: &Source,
         extra_flags: i32,
     ) -> CallResult {
         let description = shared.borrow();
@@ -97,9 +98,9 @@ impl Kernel {
 
         let flags = description.flags | extra_flags;
         let offset = position.unwrap_or(file.offset());
-        check_alignment(flags, offset, data.len() as u64)?;
+        check_alignment(flags, offset, source.is_aligned_to(DIRECT_ALIGNMENT))?;
 
-        let change = self.fs.write(file, position, flags, data)?;
+        let change = self.fs.write(file, position, flags, source.all()?)?;
         drop(description);
         self.request_change(call, change, Continuation::Result)
     }

@@ -54,7 +54,14 @@ impl Source {
         }
     }
 
-    fn all(&self) -> CallResult<Vec<u8>> {
+    pub(super) fn is_aligned_to(&self, alignment: u64) -> bool {
+        match self {
+            Source::Memory(buffers) => buffers.is_aligned_to(alignment),
+            Source::Bytes(_) => self.len().is_multiple_of(alignment),
+        }
+    }
+
+    pub(super) fn all(&self) -> CallResult<Vec<u8>> {
         self.part(0, self.len())
     }
 }
@@ -209,7 +216,7 @@ impl Kernel {
         let flags = description.flags;
         let result = match &mut description.object {
             Object::File(file) => {
-                self.read_file(file, flags, position.unwrap_or(file.offset()), len)
+                self.read_file(file, flags, position.unwrap_or(file.offset()), buffers)
             }
             Object::ReadOnly(file) => file.read(position.unwrap_or(file.offset), len),
             Object::Socket(_) => {
@@ -337,13 +344,7 @@ impl Kernel {
                 drop(description);
                 self.scheduler.record_copy(source.len());
                 self.scheduler.record_work();
-                return self.write_file(
-                    call,
-                    &open.description,
-                    position,
-                    source.all()?,
-                    extra_flags,
-                );
+                return self.write_file(call, &open.description, position, source, extra_flags);
             }
             Object::Socket(_) => {
                 drop(description);

@@ -345,7 +345,9 @@ impl InetSocket {
                 if how != SHUT_RD {
                     net.shut_down(end);
                 }
-                net.connection_mut(end).is_at_end |= how != SHUT_WR;
+                if how != SHUT_WR {
+                    net.connection_mut(end).shut_down_reading();
+                }
             }
         }
         Ok(())
@@ -419,7 +421,8 @@ impl InetSocket {
         if std::mem::replace(&mut self.has_reported_error, true) {
             return None;
         }
-        Some(if connection.is_at_end && error == net::Error::Reset { EPIPE } else { error.errno() })
+        let is_broken = connection.has_peer_closed && error == net::Error::Reset;
+        Some(if is_broken { EPIPE } else { error.errno() })
     }
 
     pub(crate) fn readiness(&self, net: &Network) -> Readiness {
@@ -516,11 +519,11 @@ impl InetSocket {
 
         let end = self.end().ok_or(Break::Errno(ENOTCONN))?;
         let connection = net.connection(end);
-        if connection.readable.is_empty() && !connection.is_at_end && len > 0 {
-            if connection.error.is_none() {
-                return errno(EAGAIN);
-            } else if let Some(error) = self.take_error(net) {
+        if connection.readable.is_empty() && !connection.has_peer_closed && len > 0 {
+            if let Some(error) = self.take_error(net) {
                 return errno(error);
+            } else if connection.error.is_none() && !connection.is_at_end {
+                return errno(EAGAIN);
             }
         }
 
@@ -564,6 +567,14 @@ impl InetSocket {
             let is_open = !connection.is_at_end && connection.error.is_none();
             is_open && (connection.readable.len() as u64) < len
         })
+    }
+
+    /// Returns the number of bytes in the send queue. A datagram leaves it at once.
+    pub(crate) fn unsent_bytes(&self, net: &Network) -> CallResult<usize> {
+        if self.is_listening() {
+            return errno(EINVAL);
+        }
+        Ok(self.end().map_or(0, |end| net.connection(end).unacknowledged_bytes()))
     }
 
     pub(crate) fn unread_bytes(&self, net: &Network) -> usize {

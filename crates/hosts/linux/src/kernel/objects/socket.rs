@@ -339,6 +339,14 @@ impl Socket {
     }
 
     /// Returns the number of bytes that the next read would return.
+    pub(crate) fn unsent_bytes(&self, net: &Network) -> CallResult<usize> {
+        match &self.family {
+            Family::Inet(socket) => socket.unsent_bytes(net),
+            Family::Unix(socket) => Ok(socket.unsent_bytes()),
+            Family::Netlink(_) => Ok(0),
+        }
+    }
+
     pub(crate) fn unread_bytes(&self, net: &Network) -> usize {
         match &self.family {
             Family::Inet(socket) => socket.unread_bytes(net),

@@ -367,6 +367,12 @@ impl UnixSocket {
         state.buffered + state.backlog.iter().flatten().map(UnixSocket::footprint).sum::<usize>()
     }
 
+    /// Returns the number of bytes that the peer has yet to read. Linux adds its own overhead.
+    pub(crate) fn unsent_bytes(&self) -> usize {
+        let Some(peer) = self.0.borrow().peer() else { return 0 };
+        peer.borrow().inbox.iter().map(|message| message.bytes.len()).sum()
+    }
+
     pub(crate) fn unread_bytes(&self) -> usize {
         let state = self.0.borrow();
         let count = if state.kind == SOCK_STREAM { state.inbox.len() } else { 1 };
