@@ -34,7 +34,7 @@ pub trait Observer {
     fn write(&mut self, bytes: &[u8], now: Nanos);
 
     /// Returns the reason to stop the machine, if its output has exceeded a limit.
-    fn excess_output(&self) -> Option<Exit> {
+    fn unacceptable_output(&self) -> Option<Exit> {
         None
     }
 

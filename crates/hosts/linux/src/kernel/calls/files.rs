@@ -284,6 +284,11 @@ impl Kernel {
     }
 
     pub(super) fn sys_fchmod(&mut self, call: Call, fd: Fd, mode: u32) -> CallResult {
+        // Antithesis's SDK for C++ sets the mode of its output, and turns itself off if that fails.
+        if matches!(self.description(call, fd)?.borrow().object, Object::Report(_)) {
+            return Ok(0);
+        }
+
         let inode = match self.inode_of(call, fd) {
             // Nothing checks the permissions of a socket or a pipe.
             Err(Break::Errno(EINVAL)) => return Ok(0),

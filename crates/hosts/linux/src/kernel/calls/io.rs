@@ -368,7 +368,7 @@ impl Kernel {
                 let now = self.now();
                 self.scheduler.record_copy(source.len());
                 self.observer.borrow_mut().write(&source.all()?, now);
-                if let Some(exit) = self.observer.borrow().excess_output() {
+                if let Some(exit) = self.observer.borrow().unacceptable_output() {
                     return Err(exit.into());
                 }
                 if self.observer.borrow_mut().take_interruption() {
@@ -379,6 +379,9 @@ impl Kernel {
                 self.scheduler.record_copy(source.len());
                 let now = self.now();
                 self.observer.borrow_mut().write_report(*device, call.process, &source.all()?, now);
+                if let Some(exit) = self.observer.borrow().unacceptable_output() {
+                    return Err(exit.into());
+                }
                 if self.observer.borrow_mut().take_interruption() {
                     self.scheduler.end_turn(now);
                 }

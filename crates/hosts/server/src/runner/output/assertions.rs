@@ -20,8 +20,8 @@ const MAX_NAME_BYTES: usize = 80;
 const MAX_DETAILS_BYTES: usize = 600;
 
 #[derive(Deserialize)]
-struct Line {
-    antithesis_assert: Assertion,
+struct Line<T> {
+    antithesis_assert: Option<T>,
 }
 
 #[derive(Deserialize)]
@@ -32,7 +32,12 @@ struct Assertion {
     must_hit: bool,
     condition: bool,
     message: String,
-    #[serde(default)]
+}
+
+/// The part of an assertion that holds the program's own data. It is read separately, because a
+/// string in it that is not Unicode must not hide the result.
+#[derive(Deserialize)]
+struct Details {
     details: serde_json::Value,
 }
 
@@ -50,9 +55,24 @@ enum AssertionType {
 ///
 /// Programs mark their handling of disk errors as unreachable if they are normally tested without
 /// any. Reaching such code is exempt if the program `reports_disk_error` at that moment.
-pub(crate) fn report(deployment: &Deployment, node: NodeId, line: &[u8], reports_disk_error: bool) {
-    let Ok(Line { antithesis_assert: assertion }) = serde_json::from_slice(line) else { return };
-    let Assertion { assert_type, hit, must_hit, condition, message, details } = assertion;
+///
+/// # Errors
+///
+/// Fails if the line is not a JSON object, or has an invalid assertion.
+pub(crate) fn report(
+    deployment: &Deployment,
+    node: NodeId,
+    line: &str,
+    reports_disk_error: bool,
+) -> serde_json::Result<()> {
+    if line.trim().is_empty() {
+        return Ok(());
+    }
+    let Line { antithesis_assert } = serde_json::from_str(line)?;
+    let Some(Assertion { assert_type, hit, must_hit, condition, message }) = antithesis_assert
+    else {
+        return Ok(());
+    };
     let name = name_of(&message);
 
     let (is_coverage, is_notable) = match assert_type {
@@ -60,11 +80,12 @@ pub(crate) fn report(deployment: &Deployment, node: NodeId, line: &[u8], reports
         AssertionType::Sometimes => (true, hit && condition),
         AssertionType::Reachability if hit && !must_hit && reports_disk_error => {
             let detail = format!("n{node} reached `{name}` after a disk error");
-            return deployment.exempt_once(AppliedExemption::new(
+            deployment.exempt_once(AppliedExemption::new(
                 Exemption::DiskErrorAssertion,
                 [node],
                 detail,
             ));
+            return Ok(());
         }
         AssertionType::Reachability => (must_hit, hit),
     };
@@ -77,9 +98,29 @@ pub(crate) fn report(deployment: &Deployment, node: NodeId, line: &[u8], reports
             });
         }
     } else if is_notable {
-        let text = if details.is_null() { &message } else { &format!("{message} {details}") };
-        report_failure(deployment, node, &message, text);
+        let text = match details_of(line) {
+            Some(details) => format!("{message} {details}"),
+            None => message.clone(),
+        };
+        report_failure(deployment, node, &message, &text);
     }
+    Ok(())
+}
+
+/// Returns the details of the assertion in `line`, if it has any that can be read.
+fn details_of(line: &str) -> Option<serde_json::Value> {
+    let Line { antithesis_assert } = serde_json::from_str(line).ok()?;
+    let Details { details } = antithesis_assert?;
+    if details.is_null() { None } else { Some(details) }
+}
+
+/// Explains why a run can't go on after a line for which [`report`] has failed.
+pub(crate) fn describe_invalid_line(line: &str, error: &serde_json::Error) -> String {
+    let line = format_truncated(line.trim_end(), MAX_DETAILS_BYTES);
+    format!(
+        "the program wrote an invalid line to $ANTITHESIS_SDK_LOCAL_OUTPUT ({error}): `{line}`; \
+         write one JSON object per line, or a failed assertion could go unnoticed"
+    )
 }
 
 /// Reports that the assertion with this `title` has failed on `node`, unless it has failed before.

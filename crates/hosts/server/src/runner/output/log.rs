@@ -37,7 +37,7 @@ const MAX_LINE_BYTES: usize = 1 << 20;
 /// The length of the text in one event. A longer line takes several, but is still read as a whole.
 const MAX_TEXT_BYTES: usize = 16 << 10;
 
-/// The length at which a line about an assertion is discarded.
+/// The length at which a line about an assertion counts as invalid.
 const MAX_ASSERTION_BYTES: usize = 16 << 20;
 
 /// The number of different lines that one process can report under the same forbidden name.
@@ -71,6 +71,8 @@ pub(crate) struct Log {
     /// Whether `unfinished` is the rest of a line that has been split.
     is_continuation: bool,
     unfinished_assertion: Vec<u8>,
+    /// The problem with a line that may have been a failed assertion, but can't be read.
+    invalid_assertion: Option<String>,
     pub(crate) raft_events: EventStream,
     /// The latest lines of the current program.
     recent: VecDeque<(Nanos, String)>,
@@ -113,6 +115,7 @@ impl Log {
             unfinished: Vec::new(),
             is_continuation: false,
             unfinished_assertion: Vec::new(),
+            invalid_assertion: None,
             raft_events: EventStream::new(deployment, node),
             recent: VecDeque::new(),
             recent_bytes: 0,
@@ -286,19 +289,29 @@ impl Log {
     fn write_assertions(&mut self, bytes: &[u8], now: Nanos) {
         let has_logged_error = self.has_disk_error
             && self.lines_from(self.window_start(now)).any(DiskError::is_named_in);
-        let report = |line: &[u8]| {
-            let reports_disk_error = has_logged_error
-                || self.has_disk_error && DiskError::is_named_in(&String::from_utf8_lossy(line));
-            assertions::report(&self.deployment, self.node, line, reports_disk_error);
-        };
 
         for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
             self.unfinished_assertion.extend_from_slice(piece);
-            if piece.ends_with(b"\n") || self.unfinished_assertion.len() > MAX_ASSERTION_BYTES {
-                report(&std::mem::take(&mut self.unfinished_assertion));
-            } else if piece.ends_with(b"}") {
-                // The last line may never end. A result that is reported twice counts once.
-                report(&self.unfinished_assertion);
+            let has_ended =
+                piece.ends_with(b"\n") || self.unfinished_assertion.len() > MAX_ASSERTION_BYTES;
+
+            // The last line may never end. A result that is reported twice counts once.
+            if !has_ended && !piece.ends_with(b"}") {
+                continue;
+            }
+
+            let line = String::from_utf8_lossy(&self.unfinished_assertion);
+            let reports_disk_error =
+                has_logged_error || self.has_disk_error && DiskError::is_named_in(&line);
+            if let Err(error) =
+                assertions::report(&self.deployment, self.node, &line, reports_disk_error)
+                && (has_ended || !error.is_eof())
+            {
+                self.invalid_assertion = Some(assertions::describe_invalid_line(&line, &error));
+            }
+
+            if has_ended {
+                self.unfinished_assertion.clear();
             }
         }
     }
@@ -491,7 +504,10 @@ impl Observer for Log {
         }
     }
 
-    fn excess_output(&self) -> Option<Exit> {
+    fn unacceptable_output(&self) -> Option<Exit> {
+        if let Some(problem) = &self.invalid_assertion {
+            return Some(Exit::Unsupported(problem.clone()));
+        }
         if self.deployment.logged_bytes.get() > MAX_SELECTED_BYTES {
             return Some(Exit::Unsupported(format!(
                 "the log lines that the scenario's filters select exceed the limit of {} MiB; \
