@@ -52,6 +52,8 @@ struct Exchange<P> {
     end: End,
     /// The request, until the connection has been established.
     unsent: Option<String>,
+    /// Whether the request is a `HEAD`, whose response never has a body.
+    is_head: bool,
     response: Vec<u8>,
     deadline: Nanos,
 }
@@ -98,7 +100,15 @@ impl<P> HttpClient<P> {
         let text = format(deployment, request, host);
         deployment.http_requests.update(|count| count + 1);
         let unsent = net.write(end, text.as_bytes()).is_err().then_some(text);
-        self.exchanges.push(Exchange { purpose, end, unsent, response: Vec::new(), deadline });
+        let is_head = request.line.starts_with("HEAD ");
+        self.exchanges.push(Exchange {
+            purpose,
+            end,
+            unsent,
+            is_head,
+            response: Vec::new(),
+            deadline,
+        });
     }
 
     /// Returns the requests that have ended.
@@ -112,7 +122,7 @@ impl<P> HttpClient<P> {
             let connection = net.connection(end);
             let remote = connection.remote;
             let is_local = *remote.ip() == net.address();
-            let parsed = parse(&exchange.response, connection.is_at_end);
+            let parsed = parse(&exchange.response, exchange.is_head, connection.is_at_end);
             let is_reusable =
                 is_local && parsed.as_ref().is_some_and(|response| response.is_reusable);
             let is_closed = connection.is_at_end || connection.error.is_some();
@@ -159,15 +169,28 @@ fn format(
     HttpRequest { line, body }: &HttpRequest,
     host: SocketAddrV4,
 ) -> String {
-    let headers: String = deployment.with_variables(|variables| {
-        let headers = deployment.config.description.headers.iter().filter_map(|(name, value)| {
-            Some(format!("{name}: {}\r\n", value.fill(variables, &|_| String::new()).ok()?))
-        });
-        headers.collect()
+    let mut headers = Vec::new();
+    deployment.with_variables(|variables| {
+        for (name, value) in &deployment.config.description.headers {
+            if let Ok(value) = value.fill(variables, &|_| String::new()) {
+                headers.push((name.as_str(), value));
+            }
+        }
     });
 
-    let len = body.len();
-    format!("{line} HTTP/1.1\r\nHost: {host}\r\nContent-Length: {len}\r\n{headers}\r\n{body}")
+    format!("{line} HTTP/1.1\r\n{}\r\n{body}", format_headers(&headers, host, body.len()))
+}
+
+/// Writes the `described` headers after the default ones that they don't replace.
+fn format_headers(described: &[(&str, String)], host: SocketAddrV4, body_len: usize) -> String {
+    let mut headers = vec![("Host", host.to_string()), ("Content-Length", body_len.to_string())];
+    headers
+        .retain(|(name, _)| !described.iter().any(|(other, _)| other.eq_ignore_ascii_case(name)));
+    headers.extend_from_slice(described);
+
+    let lines: Vec<String> =
+        headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
+    lines.concat()
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -178,7 +201,7 @@ struct Response {
 }
 
 /// Parses an HTTP/1 response. Returns `None` if it is incomplete or invalid.
-fn parse(bytes: &[u8], is_at_end: bool) -> Option<Response> {
+fn parse(bytes: &[u8], is_head: bool, is_at_end: bool) -> Option<Response> {
     let mut headers = [EMPTY_HEADER; MAX_HEADERS];
     let mut head = httparse::Response::new(&mut headers);
 
@@ -194,8 +217,8 @@ fn parse(bytes: &[u8], is_at_end: bool) -> Option<Response> {
         |name, value| header(name).is_some_and(|found| found.value.eq_ignore_ascii_case(value));
 
     let body = if (100..200).contains(&status) {
-        return parse(rest, is_at_end);
-    } else if matches!(status, 204 | 304) {
+        return parse(rest, is_head, is_at_end);
+    } else if is_head || matches!(status, 204 | 304) {
         Vec::new()
     } else if has("transfer-encoding", b"chunked") {
         join_chunks(rest)?
@@ -262,21 +285,40 @@ mod tests {
         ] {
             let bytes = response.as_bytes();
             assert_eq!(
-                parse(bytes, false),
+                parse(bytes, false, false),
                 Some(Response { text: text.into(), is_reusable: true })
             );
             for len in 0..bytes.len() {
-                assert_eq!(parse(&bytes[..len], true), None, "{}", &response[..len]);
+                assert_eq!(parse(&bytes[..len], false, true), None, "{}", &response[..len]);
             }
         }
     }
 
     #[test]
+    fn response_to_head_has_no_body_whatever_its_headers_say() {
+        for header in ["Content-Length: 5", "Transfer-Encoding: chunked", "Server: test"] {
+            let response = format!("HTTP/1.1 200 OK\r\n{header}\r\n\r\n");
+            assert_eq!(parse(response.as_bytes(), true, false).unwrap().text, "200 ");
+            assert_eq!(parse(response.as_bytes(), false, false), None);
+        }
+    }
+
+    #[test]
+    fn described_header_replaces_the_default_one() {
+        let host = SocketAddrV4::new(address_of(1), 80);
+        assert_eq!(format_headers(&[], host, 2), "Host: 127.0.0.11:80\r\nContent-Length: 2\r\n");
+        assert_eq!(
+            format_headers(&[("host", "store.test".to_owned())], host, 2),
+            "Content-Length: 2\r\nhost: store.test\r\n"
+        );
+    }
+
+    #[test]
     fn body_without_a_length_ends_with_the_connection() {
         let response = b"HTTP/1.0 200 OK\r\n\r\nhello";
-        assert_eq!(parse(response, false), None);
+        assert_eq!(parse(response, false, false), None);
         assert_eq!(
-            parse(response, true),
+            parse(response, false, true),
             Some(Response { text: "200 hello".into(), is_reusable: false })
         );
     }
