@@ -8,8 +8,11 @@ use crate::layout::{DEFAULT_PATH, LINKS};
 use crate::template::{MissingFile, Template, Variables};
 
 /// The environment of every program apart from `PATH`, unless the description overrides it.
-const ENVIRONMENT: [(&str, &str); 4] = [
+const ENVIRONMENT: [(&str, &str); 5] = [
     ("ANTITHESIS_SDK_LOCAL_OUTPUT", ReportDevice::Assertions.path()),
+    // Make glibc overwrite freed memory, so that a use after free has an effect. It would skip the
+    // blocks in a thread's cache.
+    ("GLIBC_TUNABLES", "glibc.malloc.perturb=165:glibc.malloc.tcache_count=0"),
     ("HOME", volumes::DATA),
     ("PYTHONUNBUFFERED", "1"),
     ("TMPDIR", "/tmp"),
