@@ -103,6 +103,23 @@ fn slow_disk_reduces_sync_rate() {
 }
 
 #[test]
+fn short_stall_does_not_end_a_longer_one() {
+    let text = "about = 'Two stalls overlap.'
+        limits.duration = '2s'
+        fault = [
+          { disk = { at = '1s', for = '800ms', node = 'n2', what = 'stall' } },
+          { disk = { at = '1s', for = '200ms', node = 'n2', what = 'stall' } },
+        ]";
+    let (_, events) = run(&squall_scenario::parse_scenario("stalls.toml", text, &[]).unwrap(), 1);
+
+    let mut later = events.iter().filter(|event| event.at > 1_100_000_000);
+    let sync = later.find(|event| {
+        matches!(&event.kind, EventKind::Disk { node: 2, act: EffectKind::Sync, .. })
+    });
+    assert_eq!(sync.expect("the stall ends").at / 100_000_000, 18);
+}
+
+#[test]
 fn slow_disk_enforces_minimum_sync_time() {
     let (_, events) = run(&with_fault("for = \"1s\", what = \"slow\", sync = \"50ms\""), 1);
     let syncs = events.iter().filter(|event| {

@@ -49,14 +49,23 @@ fn drift_changes_local_time_and_tick_rate() {
 
 #[test]
 fn a_clock_jumps_ahead_and_back() {
-    for (way, by) in [("ahead", 300_i64), ("behind", -300)] {
+    for (way, by) in [("ahead", 3_000_i64), ("behind", -3_000)] {
         let jump = format!(
-            "[[fault]]\njump = {{ at = '1s', node = 'n2', by = '300ms', direction = '{way}' }}"
+            "[[fault]]\njump = {{ at = '1s', node = 'n2', by = '3s', direction = '{way}' }}"
         );
-        for (at, shown) in clock_of(&watch(&jump), 2) {
+        let times = clock_of(&watch(&jump), 2);
+
+        // A clock that will jump back starts late enough for that.
+        let start = times[0].1 - times[0].0;
+        assert_eq!(start > 0, by < 0);
+        for (at, shown) in times {
             let gained = if at > 1_000 * MS { by * 1_000_000 } else { 0 };
             if at != 1_000 * MS {
-                assert_eq!(shown, at.saturating_add_signed(gained), "{way} at {at}");
+                assert_eq!(
+                    shown,
+                    (start + at).checked_add_signed(gained).unwrap(),
+                    "{way} at {at}"
+                );
             }
         }
     }
@@ -70,6 +79,19 @@ fn tick_stall_suppresses_timers() {
     assert_eq!(during(&times), [], "n2 should not tick during the stall");
     assert!(times.iter().any(|(at, _)| *at > 1_500 * MS), "n2 should tick after the stall");
     assert_eq!(during(&clock_of(&events, 3)).len(), 46, "n3 should be unaffected");
+}
+
+#[test]
+fn short_fault_does_not_end_a_longer_one_of_the_same_kind() {
+    for (kind, rate) in
+        [("pause", ""), ("tick-stall", ""), ("drift", ", rate = 0.5, direction = 'ahead'")]
+    {
+        let long = format!("[[fault]]\n{kind} = {{ at = '1s', for = '500ms', node = 'n2'{rate} }}");
+        let short =
+            format!("[[fault]]\n{kind} = {{ at = '1100ms', for = '50ms', node = 'n2'{rate} }}");
+        let ticks = |faults: &str| during(&clock_of(&watch(faults), 2));
+        assert_eq!(ticks(&format!("{long}\n{short}")), ticks(&long), "{kind}");
+    }
 }
 
 #[test]

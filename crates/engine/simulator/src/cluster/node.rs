@@ -132,8 +132,8 @@ pub(crate) struct SimNode {
     pub(crate) timers: Timers,
     pub(super) role: ReportedRole,
     pub(super) traffic: Traffic,
-    /// The fault that has paused the process.
-    paused_by: Option<FaultNumber>,
+    /// The faults that have paused the process.
+    paused_by: Vec<FaultNumber>,
     /// The fault that stalls one of the threads, or is about to.
     pub(crate) thread_stall: Option<FaultNumber>,
 
@@ -141,6 +141,8 @@ pub(crate) struct SimNode {
     pub(crate) storage: Storage,
     pub(crate) durability: Durability,
     pub(crate) clock: Clock,
+    /// The active `drift` faults with their rates, oldest first.
+    drifts: Vec<(FaultNumber, i64)>,
     pub(crate) crashes: PendingCrashes,
     /// The network stack that a server has left behind, until the node restarts or loses power.
     pub(super) left_stack: Option<network_stack::LeftStack>,
@@ -171,11 +173,12 @@ impl SimNode {
             timers: Timers::default(),
             role: ReportedRole::default(),
             traffic: Traffic::default(),
-            paused_by: None,
+            paused_by: Vec::new(),
             thread_stall: None,
             storage,
             durability: Durability::default(),
             clock: Clock::new(world.plan),
+            drifts: Vec::new(),
             crashes: PendingCrashes::default(),
             left_stack: None,
             paths: PathChecker::default(),
@@ -228,7 +231,7 @@ impl SimNode {
     }
 
     pub(crate) fn is_paused(&self) -> bool {
-        self.paused_by.is_some()
+        !self.paused_by.is_empty()
     }
 
     /// Returns the node if it is running and has not restarted since the given incarnation, or
@@ -290,7 +293,7 @@ impl SimNode {
         self.busy_until = 0;
         self.timers.clear();
         self.role.process_ended();
-        self.paused_by = None;
+        self.paused_by.clear();
         self.thread_stall = None;
         self.crashes.process_ended();
     }
@@ -433,7 +436,7 @@ impl SimNode {
         }
 
         // A pause that keeps the node from running has had an effect.
-        if let Some(fault) = self.paused_by {
+        for &fault in &self.paused_by {
             world.misses_mut().confirm(fault);
         }
     }
@@ -715,7 +718,7 @@ impl SimNode {
         // The ticks of an idle node bypass the mailbox.
         let mut next = period.map(|period| self.clock.to_virtual(period));
         if let Some(after) = next
-            && self.timers.stalled_by().is_none()
+            && self.timers.stalled_by().is_empty()
             && self.is_idle()
         {
             self.schedule(world, after, ScheduledNodeEvent::Timer { generation });
@@ -724,10 +727,12 @@ impl SimNode {
         }
 
         // Otherwise, the timer goes through the mailbox, unless a fault stalls it.
-        if let Some(fault) = self.timers.stalled_by() {
+        if !self.timers.stalled_by().is_empty() {
             // During a stall, a periodic timer drops its ticks and a one-shot timer is delayed.
             next.get_or_insert(STALLED_RETRY);
-            world.misses_mut().confirm(fault);
+            for &fault in self.timers.stalled_by() {
+                world.misses_mut().confirm(fault);
+            }
         } else if self.timers.fire(generation) {
             self.mailbox.post(Input::Timer(timer), Event::NO_CAUSE);
         }
@@ -741,19 +746,20 @@ impl SimNode {
 
     /// Suspends the process. If `is_gradual` is true, its backlog will arrive one input at a time.
     pub(crate) fn pause(&mut self, fault: FaultNumber, is_gradual: bool) {
-        self.paused_by = Some(fault);
+        self.paused_by.push(fault);
         if is_gradual {
             self.mailbox.defer_receipts();
         }
     }
 
-    /// Resumes the process if it was suspended by `fault`.
+    /// Ends the pause of `fault`, and resumes the process unless another one continues.
     pub(crate) fn resume(&mut self, world: &mut World<'_>, fault: FaultNumber, is_gradual: bool) {
-        if self.paused_by != Some(fault) {
+        let was_paused = self.is_paused();
+        self.paused_by.retain(|other| *other != fault);
+        if !was_paused || self.is_paused() {
             return;
         }
 
-        self.paused_by = None;
         if is_gradual {
             let mut stream = iteration_stream(world, fault, self.id, 0);
             self.mailbox.make_gradual(world.scenario().net.in_order, &mut stream);
@@ -792,14 +798,24 @@ impl SimNode {
         by
     }
 
-    /// Sets the drift of the node's clock to `rate` parts per million.
-    pub(crate) fn drift_clock(
-        &mut self,
-        world: &mut World<'_>,
-        rate: i64,
-        fault: Option<FaultNumber>,
-    ) {
-        self.clock.drift(world.now(), rate, fault);
+    /// Makes the node's clock drift by `rate` parts per million, in place of any earlier rate.
+    pub(crate) fn begin_drift(&mut self, world: &mut World<'_>, fault: FaultNumber, rate: i64) {
+        self.drifts.push((fault, rate));
+        self.clock.drift(world.now(), rate, Some(fault));
+        self.notice_clock_change(world);
+    }
+
+    /// Ends the drift of `fault`. The clock goes back to the rate of the latest one that continues.
+    pub(crate) fn end_drift(&mut self, world: &mut World<'_>, fault: FaultNumber) {
+        self.drifts.retain(|(other, _)| *other != fault);
+        if self.clock.fault != Some(fault) {
+            return;
+        }
+
+        match self.drifts.last() {
+            Some(&(earlier, rate)) => self.clock.drift(world.now(), rate, Some(earlier)),
+            None => self.clock.drift(world.now(), 0, None),
+        }
         self.notice_clock_change(world);
     }
 
@@ -853,7 +869,7 @@ impl SimNode {
         self.is_paused()
             || self.thread_stall.is_some()
             || self.storage.is_stalled_after(now)
-            || self.timers.stalled_by().is_some()
+            || !self.timers.stalled_by().is_empty()
     }
 
     /// Describes the active fault of the node's disk or clock, as in "has a faulty disk".
@@ -862,7 +878,7 @@ impl SimNode {
             Some(self.describe_hung_disk())
         } else if self.disk().is_faulty() {
             Some("has a faulty disk".to_owned())
-        } else if self.timers.stalled_by().is_some() {
+        } else if !self.timers.stalled_by().is_empty() {
             Some("has stalled timers".to_owned())
         } else if self.clock.fault.is_some() {
             Some("has a drifting clock".to_owned())
@@ -892,8 +908,9 @@ impl SimNode {
     pub(crate) fn clear_faults(&mut self, now: Nanos) {
         self.crashes.skip_downtime();
         self.storage.clear_faults();
-        self.paused_by = None;
+        self.paused_by.clear();
         self.timers.clear_stall();
+        self.drifts.clear();
         self.clock.drift(now, 0, None);
     }
 }

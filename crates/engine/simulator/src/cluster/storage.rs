@@ -22,8 +22,8 @@ pub(crate) struct Storage {
     node: NodeId,
     /// The disk, which the node's effect queue shares for synchronous calls.
     disk: Rc<RefCell<Disk>>,
-    /// The latest stall, which may have ended.
-    stall: Option<DiskStall>,
+    /// The stalls, some of which may have ended.
+    stalls: Vec<DiskStall>,
     /// The bit rot that has hit the node's server.
     damage: Vec<Damage>,
     pub(crate) troubles: Troubles,
@@ -36,6 +36,12 @@ struct DiskStall {
     until: Nanos,
     /// Whether a probe has made the stall permanent.
     is_permanent: bool,
+}
+
+impl DiskStall {
+    fn is_active_at(self, now: Nanos) -> bool {
+        self.is_permanent || self.until >= now
+    }
 }
 
 /// A `bit-rot` fault, with the incarnation of the node that it has hit.
@@ -58,7 +64,7 @@ impl Storage {
         Storage {
             node,
             disk: Rc::new(RefCell::new(disk)),
-            stall: None,
+            stalls: Vec::new(),
             damage: Vec::new(),
             troubles: Troubles::default(),
         }
@@ -91,11 +97,12 @@ impl Storage {
         let sampled = self.disk_mut().sample_latency(effect);
 
         let mut stalled = 0;
-        if let Some(DiskStall { fault, until, is_permanent }) = self.stall {
+        for &DiskStall { fault, until, is_permanent } in &self.stalls {
             // A permanent stall outlasts its planned end. One nanosecond is enough to make the
             // operation block, because the node postpones its completion while `is_hung` holds.
-            stalled = until.saturating_sub(world.now() + delay).max(is_permanent.into());
-            if stalled > 0 {
+            let wait = until.saturating_sub(world.now() + delay).max(is_permanent.into());
+            stalled = stalled.max(wait);
+            if wait > 0 {
                 let path = effect.path().clone();
                 let what = DiskFault::Stall;
                 let fault = world.fault_id(fault);
@@ -226,37 +233,38 @@ impl Storage {
         }
     }
 
-    /// Holds up all operations until the time `until`, in place of any earlier stall.
-    pub(crate) fn stall(&mut self, fault: FaultNumber, until: Nanos) {
-        self.stall = Some(DiskStall { fault, until, is_permanent: false });
+    /// Holds up all operations from `now` until the time `until`.
+    pub(crate) fn stall(&mut self, fault: FaultNumber, now: Nanos, until: Nanos) {
+        self.stalls.retain(|stall| stall.is_active_at(now));
+        self.stalls.push(DiskStall { fault, until, is_permanent: false });
     }
 
     /// Returns `true` if a stall is planned to last beyond the time `now`.
     pub(super) fn is_stalled_after(&self, now: Nanos) -> bool {
-        self.stall.is_some_and(|stall| stall.until > now)
+        self.stalls.iter().any(|stall| stall.until > now)
     }
 
     /// Returns `true` if a stall is active, or has lasted until this instant.
     pub(super) fn is_stalled_at(&self, now: Nanos) -> bool {
-        self.stall.is_some_and(|stall| stall.is_permanent || stall.until >= now)
+        self.stalls.iter().any(|stall| stall.is_active_at(now))
     }
 
     /// Returns `true` if a probe has made a stall permanent.
     #[inline]
     pub(super) fn is_hung(&self) -> bool {
-        self.stall.is_some_and(|stall| stall.is_permanent)
+        self.stalls.iter().any(|stall| stall.is_permanent)
     }
 
-    /// Makes the active stall, if there is one, last until [`Storage::clear_faults`].
+    /// Makes the active stalls last until [`Storage::clear_faults`].
     pub(super) fn freeze_stall(&mut self, now: Nanos) {
-        if let Some(stall) = &mut self.stall {
+        for stall in &mut self.stalls {
             stall.is_permanent |= stall.until >= now;
         }
     }
 
     /// Ends all faults. Damage that they have already caused remains.
     pub(super) fn clear_faults(&mut self) {
-        self.stall = None;
+        self.stalls.clear();
         self.disk_mut().clear_all_faults();
     }
 }

@@ -29,7 +29,7 @@ pub(crate) struct Timers {
     burst_start: Nanos,
     /// The number of firings since `burst_start`.
     burst_firings: u32,
-    stalled_by: Option<FaultNumber>,
+    stalled_by: Vec<FaultNumber>,
 }
 
 /// The number of firings within one [`BURST_WINDOW`] at which a node's timers are a livelock.
@@ -88,25 +88,25 @@ impl Timers {
         self.clear_stall();
     }
 
-    /// Returns the fault that keeps the timers from firing.
+    /// Returns the faults that keep the timers from firing.
     #[inline]
-    pub(super) fn stalled_by(&self) -> Option<FaultNumber> {
-        self.stalled_by
+    pub(super) fn stalled_by(&self) -> &[FaultNumber] {
+        &self.stalled_by
     }
 
-    /// Keeps the timers from firing, in place of any earlier stall.
+    /// Keeps the timers from firing.
     pub(crate) fn stall(&mut self, fault: FaultNumber) {
-        self.stalled_by = Some(fault);
+        self.stalled_by.push(fault);
     }
 
-    /// Lets the timers fire again if they were stalled by `fault`.
+    /// Ends the stall of `fault`. The timers fire again once no other is left.
     pub(crate) fn resume(&mut self, fault: FaultNumber) {
-        self.stalled_by.take_if(|stalled_by| *stalled_by == fault);
+        self.stalled_by.retain(|other| *other != fault);
     }
 
-    /// Lets the timers fire again, whichever fault has stalled them.
+    /// Lets the timers fire again, whichever faults have stalled them.
     pub(super) fn clear_stall(&mut self) {
-        self.stalled_by = None;
+        self.stalled_by.clear();
     }
 
     /// Returns the timer that has the given generation number, along with its period. Returns

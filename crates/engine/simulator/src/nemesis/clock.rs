@@ -22,7 +22,7 @@ impl Inject for Drift {
             let rate = signed(amount, *stream.choose(&self.directions));
 
             let old = injector.cluster[id].clock;
-            injector.cluster[id].drift_clock(injector.world, rate, Some(injection.number));
+            injector.cluster[id].begin_drift(injector.world, injection.number, rate);
 
             // A drift that is replaced on all its nodes at the instant it starts has had no effect.
             if let Some(replaced) = old.fault
@@ -30,6 +30,7 @@ impl Inject for Drift {
                 && injector.cluster.iter().all(|node| node.clock.fault != Some(replaced))
             {
                 injector.world.misses_mut().record(replaced, MissReason::Replaced);
+                self.end(injector, replaced);
             }
 
             detail = detail.with_number(format!("n{id}_ppm"), rate);
@@ -42,8 +43,8 @@ impl Inject for Drift {
 
     /// Resets the drift of the affected clocks. They keep the offset that they have accumulated.
     fn end(&self, injector: &mut Injector<'_, '_>, number: FaultNumber) {
-        for node in injector.cluster.iter_mut().filter(|node| node.clock.fault == Some(number)) {
-            node.drift_clock(injector.world, 0, None);
+        for node in injector.cluster.iter_mut() {
+            node.end_drift(injector.world, number);
         }
     }
 }

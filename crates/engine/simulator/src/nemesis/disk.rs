@@ -131,7 +131,7 @@ impl Injector<'_, '_> {
                 let until = (self.world.now() + duration)
                     .min(self.world.scenario().limits.duration)
                     .max(self.world.now());
-                self.cluster[id].storage.stall(number, until);
+                self.cluster[id].storage.stall(number, self.world.now(), until);
                 return;
             }
             DiskFaultKind::BitRot => {

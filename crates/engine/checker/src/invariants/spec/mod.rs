@@ -343,18 +343,18 @@ struct PendingWrite {
 }
 
 /// The drift and jumps that have affected one node's clock.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Debug, Default)]
 struct ClockFaults {
-    /// The fault that currently makes the clock drift.
-    drift: Option<FaultId>,
+    /// The faults that currently make the clock drift.
+    drifts: Vec<FaultId>,
     /// The last time at which the clock jumped or stopped drifting.
     last_ended: Option<Nanos>,
 }
 
 impl ClockFaults {
     /// Returns whether the clock has drifted or jumped at or after `time`.
-    fn occurred_since(self, time: Nanos) -> bool {
-        self.drift.is_some() || self.last_ended >= Some(time)
+    fn occurred_since(&self, time: Nanos) -> bool {
+        !self.drifts.is_empty() || self.last_ended >= Some(time)
     }
 }
 
@@ -572,7 +572,7 @@ impl Specification {
                 }
                 FaultKind::Drift => {
                     self.settings[node].election_timeout = None;
-                    self.clock_faults[node].drift = Some(fault);
+                    self.clock_faults[node].drifts.push(fault);
                 }
                 FaultKind::Jump => {
                     self.settings[node].election_timeout = None;
@@ -587,8 +587,10 @@ impl Specification {
     fn end_fault(&mut self, now: Nanos, fault: FaultId) {
         for node in 1..=NodeSet::MAX {
             self.knowledge[node].election_timer.resume(fault);
-            if self.clock_faults[node].drift == Some(fault) {
-                self.clock_faults[node] = ClockFaults { drift: None, last_ended: Some(now) };
+            let clock = &mut self.clock_faults[node];
+            if clock.drifts.contains(&fault) {
+                clock.drifts.retain(|other| *other != fault);
+                clock.last_ended = Some(now);
             }
         }
     }

@@ -1592,7 +1592,7 @@ impl Step<'_> {
         if self.knowledge.reconfigured_at < earliest
             && let Some(shortfall) = self.missing_quorum(supports)
         {
-            let clock = self.clock_faults[self.node];
+            let clock = &self.clock_faults[self.node];
             let is_clock_sound =
                 self.has_quorum(|_, peer| !clock.occurred_since(peer.responded_to.at));
             let note = if is_clock_sound {
