@@ -323,6 +323,8 @@ impl JsonDescription {
         let rules = self.disabled_rules.take().into_iter().flatten();
         Ok(Contract {
             link: LinkContract {
+                // The bytes of a message are Squall's JSON, which the node doesn't decode itself.
+                corruption: false,
                 max_message_bytes: self.max_message_bytes.unwrap_or(u32::MAX),
                 ..link
             },
@@ -498,7 +500,8 @@ mod tests {
 
     #[test]
     fn omitted_fields_default_to_minimal_contract() {
-        assert_eq!(describe(json!({})).unwrap().contract, Contract::MINIMAL);
+        let link = LinkContract { corruption: false, ..Contract::MINIMAL.link };
+        assert_eq!(describe(json!({})).unwrap().contract, Contract { link, ..Contract::MINIMAL });
         let fields = json!({
             "links": "connections", "capabilities": ["cas"], "raft_events": ["snapshot_taken"],
         });

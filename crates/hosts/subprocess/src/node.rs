@@ -9,8 +9,8 @@ use serde_json::Value;
 use squall_system::options::OptionValue;
 use squall_system::panics::Panic;
 use squall_system::{
-    BootContext, ConfigOverrides, Contract, DecodeError, DiskError, DiskFailure, Effect, Effects,
-    EntryFingerprint, Halt, HaltReason, Input, MessageKind, MessageSummary, Nanos, NodeId, NodeSet,
+    BootContext, ConfigOverrides, Contract, DiskError, DiskFailure, Effect, Effects,
+    EntryFingerprint, Halt, HaltReason, Input, MessageSummary, Nanos, NodeId, NodeSet,
     NodeSettings, NodeStatus, RaftEvent, RaftEventKind, RaftEventKinds, StartMode, System, Timer,
 };
 use squall_trace::Word;
@@ -50,7 +50,7 @@ pub struct SubprocessMessage {
     /// messages it sent to this peer.
     position: (u64, u64),
     /// Shared with any duplicates of this message.
-    _reservation: Option<Arc<Reservation>>,
+    _reservation: Arc<Reservation>,
 }
 
 /// A guard that counts a message toward [`MAX_UNDELIVERED_BYTES`] while the message exists.
@@ -179,7 +179,7 @@ impl System for SubprocessNode {
         // was reset.
         if let (Some(expected), Input::Message { from, message }) = (&mut self.expected, &input) {
             let (incarnation, number) = message.position;
-            let previous = expected.insert(*from, (incarnation, number.wrapping_add(1)));
+            let previous = expected.insert(*from, (incarnation, number + 1));
             if previous.unwrap_or((incarnation, 0)) != message.position {
                 self.inputs.push(JsonInput::Reset { peer: *from });
             }
@@ -220,16 +220,6 @@ impl System for SubprocessNode {
     fn describe(message: &SubprocessMessage, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         // A string is usually an encoded message, which nobody can read.
         if message.body.is_string() { Ok(()) } else { write!(f, "{}", message.body) }
-    }
-
-    fn encode(message: &SubprocessMessage, out: &mut Vec<u8>) {
-        serde_json::to_writer(out, &(message.position, &message.body)).expect("JSON is writable");
-    }
-
-    fn decode(bytes: &[u8]) -> Result<SubprocessMessage, DecodeError> {
-        let (position, body) = serde_json::from_slice(bytes).map_err(DecodeError::invalid)?;
-        let summary = MessageSummary::new(MessageKind::Other).with_bytes(bytes.len() as u32);
-        Ok(SubprocessMessage { body, summary, position, _reservation: None })
     }
 }
 
@@ -335,7 +325,7 @@ impl SubprocessNode {
             body: send.body,
             summary,
             position,
-            _reservation: Some(Reservation::new(&self.undelivered_bytes, bytes)?),
+            _reservation: Reservation::new(&self.undelivered_bytes, bytes)?,
         };
         Ok(Effect::Send { to: send.to, message, report: send.token })
     }

@@ -157,6 +157,9 @@ pub struct LinkContract {
     pub duplicates: bool,
     /// Whether messages on the same link may be delivered out of order.
     pub reordering: bool,
+    /// Whether a message with flipped bits can be passed to [`crate::System::decode`]. If false,
+    /// `net.checksum = false` is listed as unsupported.
+    pub corruption: bool,
     /// The maximum message size in bytes, as reported in [`crate::MessageSummary::bytes`]. The
     /// transport drops larger messages; sending one is a bug in the system.
     pub max_message_bytes: u32,
@@ -299,6 +302,7 @@ impl LinkContract {
         loss: true,
         duplicates: true,
         reordering: true,
+        corruption: true,
         max_message_bytes: u32::MAX,
         _non_exhaustive: (),
     };

@@ -13,7 +13,7 @@ pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 ///
 /// Messages are never duplicated, because RPC frameworks don't deliver a request twice.
 pub const CONTRACT: Contract = Contract {
-    link: LinkContract { duplicates: false, ..LinkContract::DATAGRAMS },
+    link: LinkContract { duplicates: false, corruption: false, ..LinkContract::DATAGRAMS },
     restart: RestartContract::Durable,
     ..Contract::MINIMAL
 };

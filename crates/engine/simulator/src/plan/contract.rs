@@ -32,6 +32,7 @@ const UNSUPPORTED_SETTING: &str = "the system does not support these settings";
 const LOSS: &str = "it requires lossless links";
 const DUPLICATES: &str = "it does not tolerate duplicated messages";
 const ORDER: &str = "it requires in-order delivery";
+const CORRUPTION: &str = "its own decoder cannot be given damaged bytes";
 const LINK_CONDITIONS: &str = "it requires more reliable links";
 const VOLATILE: &str = "it does not persist state across restarts";
 pub(crate) const OPERATION: &str = "it does not support this operation";
@@ -146,8 +147,11 @@ impl<'a> EffectivePlan<'a> {
         if net.loss > 0 && !link.loss {
             self.replace_unsupported("net.loss", LOSS).net.loss = 0;
         }
+        if !net.checksum && !link.corruption {
+            self.replace_unsupported("net.checksum = false", CORRUPTION).net.checksum = true;
+        }
         // The checksum turns corruption into message loss.
-        if net.corrupt > 0 && net.checksum && !link.loss {
+        if net.corrupt > 0 && self.plan.scenario.net.checksum && !link.loss {
             self.replace_unsupported("net.corrupt", LOSS).net.corrupt = 0;
         }
         // A bandwidth limit loses messages when the send buffer fills up.
