@@ -55,6 +55,8 @@ fn color_follows_flag_and_environment() {
     );
     let forced = with("CLICOLOR_FORCE", "1");
     assert!(forced.stdout.contains('\x1b'), "{forced:?}");
+    let empty = with("CLICOLOR_FORCE", "");
+    assert!(!empty.stdout.contains('\x1b'), "{empty:?}");
     let never = CompletedProcess::from_output(
         tmp.squall(&arguments)
             .env("CLICOLOR_FORCE", "1")

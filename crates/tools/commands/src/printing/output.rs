@@ -108,15 +108,13 @@ impl Color {
     }
 
     fn on(self, terminal: bool) -> bool {
-        let set = |name| std::env::var_os(name).is_some_and(|value| !value.is_empty());
         let is_on = match self {
             Color::Always => true,
             Color::Never => false,
-            Color::Auto if set("NO_COLOR") => false,
-            Color::Auto if std::env::var_os("CLICOLOR_FORCE").is_some_and(|value| value != "0") => {
-                true
-            }
-            Color::Auto => terminal && std::env::var_os("TERM").is_none_or(|term| term != "dumb"),
+            Color::Auto if anstyle_query::no_color() => false,
+            Color::Auto if anstyle_query::clicolor_force() => true,
+            Color::Auto if anstyle_query::clicolor() == Some(false) => false,
+            Color::Auto => terminal && anstyle_query::term_supports_color(),
         };
 
         USES_COLOR.fetch_or(is_on, Ordering::Relaxed);
