@@ -169,7 +169,7 @@ fn package_that_its_workspace_excludes_is_a_project_of_its_own() {
 
 #[test]
 fn version_of_openraft_selects_the_wrappers_or_is_an_error() {
-    let unsupported = Err("but the observer needs 0.9");
+    let unsupported = Err("but the observer needs a release of 0.9 from 0.9.12");
     let unknown = Err("cannot tell the version of openraft");
     for (requirement, version, expected) in [
         ("'0.9'", None, Ok(OPENRAFT_0_9)),
@@ -177,6 +177,10 @@ fn version_of_openraft_selects_the_wrappers_or_is_an_error() {
         ("'=0.10.2'", None, Ok(OPENRAFT_0_10)),
         ("'>=0.9'", Some("0.10.11"), Ok(OPENRAFT_0_10)),
         ("{ git = 'a' }", Some("0.9.21"), Ok(OPENRAFT_0_9)),
+        ("'0.9.10'", None, Ok(OPENRAFT_0_9)),
+        ("'0.9'", Some("0.9.12"), Ok(OPENRAFT_0_9)),
+        ("'0.9'", Some("0.9.11"), unsupported),
+        ("'=0.9.10'", None, unsupported),
         ("'0.10'", Some("0.10.1"), unsupported),
         ("'=0.10.1'", None, unsupported),
         ("'0.10.0-alpha.14'", None, unsupported),

@@ -286,21 +286,26 @@ fn openraft_series(version: Option<Version>) -> Result<OpenraftSeries, CommandEr
         None => return Err(unknown()),
     };
 
-    // The wrappers don't support the first releases of 0.10, or their alphas.
+    let unsupported = || {
+        CommandError::bad_input(format!(
+            "{origin} has openraft {number}, but the observer needs a release of 0.9 from 0.9.12 \
+             with `storage-v2`, or of 0.10 from 0.10.2; upgrade it, or test without the observer \
+             with `squall init --server`"
+        ))
+    };
+
+    // The wrappers don't support the first releases of either series, or the alphas of 0.10.
     let release = number.split_once('-').map_or(number, |(release, _)| release);
     let is_prerelease = release != number;
     let is_early = (is_exact || is_prerelease) && ["0.10.0", "0.10.1"].contains(&release);
 
     match Vec::from_iter(release.split('.'))[..] {
+        ["0", "9", patch] if is_exact && patch.parse().is_ok_and(|patch: u64| patch < 12) => {
+            Err(unsupported())
+        }
         ["0", "9", ..] => Ok(OpenraftSeries::V0_9),
         ["0", "10", ..] if !is_early => Ok(OpenraftSeries::V0_10),
-        [major, minor, ..] if major.parse::<u64>().is_ok() && minor != "*" => {
-            Err(CommandError::bad_input(format!(
-                "{origin} has openraft {number}, but the observer needs 0.9 with `storage-v2`, or a \
-                 release of 0.10 from 0.10.2; upgrade it, or test without the observer with `squall \
-                 init --server`"
-            )))
-        }
+        [major, minor, ..] if major.parse::<u64>().is_ok() && minor != "*" => Err(unsupported()),
         _ => Err(unknown()),
     }
 }
