@@ -33,7 +33,7 @@ pub trait Observer {
     /// Receives bytes that a process has written to its standard output or standard error.
     fn write(&mut self, bytes: &[u8], now: Nanos);
 
-    /// Returns the reason to stop the machine, if its output has exceeded a limit.
+    /// Returns the reason to stop the machine, if its output has exceeded a limit or is invalid.
     fn unacceptable_output(&self) -> Option<Exit> {
         None
     }

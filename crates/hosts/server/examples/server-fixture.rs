@@ -58,6 +58,10 @@ mod linux {
                 });
             }
             "clocks" => drop(thread::spawn(watch_clocks)),
+            "waits" => start_waits(),
+            "stream" if other == "1" => drop(thread::spawn(send_endless_stream)),
+            "stream" => drop(thread::spawn(receive_stream)),
+            "freed" => read_freed_memory(),
             "pieces" => drop(thread::spawn(exchange_pieces)),
             "network" => exchange(other.to_owned()),
             "proxy" if args.get(3).is_some_and(|nodes| nodes == "1") => process::exit(1),
@@ -383,10 +387,99 @@ mod linux {
         let mut options = File::options();
         let file = options.read(true).write(true).custom_flags(libc::O_DIRECT).open("direct");
         let file = file.unwrap();
-        let read = |offset, len| file.read_at(&mut vec![0; len], offset).ok();
+
+        let mut memory = vec![0; 2048];
+        let aligned = memory.as_ptr().align_offset(512);
+        let mut read = |offset, len| file.read_at(&mut memory[aligned..][..len], offset).ok();
         println!("reads: {:?}", [read(512, 512), read(1, 512), read(0, 1), read(600, 512)]);
-        let write = |offset, len| file.write_at(&vec![0; len], offset).ok();
+        let write = |offset, len| file.write_at(&memory[aligned..][..len], offset).ok();
         println!("writes: {:?}", [write(0, 512), write(1, 512), write(0, 1)]);
+
+        let misaligned = &mut memory[aligned + 1..][..512];
+        let results = [file.read_at(misaligned, 0).ok(), file.write_at(misaligned, 0).ok()];
+        println!("misaligned buffer: {results:?}");
+    }
+
+    /// Starts waits of 200 ms in several ways, and logs how long each has taken.
+    fn start_waits() {
+        for kind in ["futex", "sleep", "timerfd", "cancel-on-set", "relative"] {
+            thread::spawn(move || {
+                let start = Instant::now();
+                wait_briefly(kind);
+                println!("{kind} {}", (start.elapsed().as_millis() + 25) / 50 * 50);
+            });
+        }
+    }
+
+    fn wait_briefly(kind: &str) {
+        let duration = Duration::from_millis(200);
+        let end = SystemTime::UNIX_EPOCH.elapsed().unwrap() + duration;
+        let end =
+            libc::timespec { tv_sec: end.as_secs() as i64, tv_nsec: end.subsec_nanos().into() };
+        let none = std::ptr::null_mut::<libc::timespec>();
+
+        // SAFETY: Each pointer is null where that is allowed, or refers to a local variable.
+        unsafe {
+            match kind {
+                "futex" => {
+                    let operation = libc::FUTEX_WAIT_BITSET | libc::FUTEX_CLOCK_REALTIME;
+                    libc::syscall(libc::SYS_futex, &0_u32, operation, 0, &end, none, u32::MAX);
+                }
+                "sleep" => {
+                    libc::clock_nanosleep(libc::CLOCK_REALTIME, libc::TIMER_ABSTIME, &end, none);
+                }
+                "timerfd" | "cancel-on-set" => {
+                    let cancel = if kind == "timerfd" { 0 } else { libc::TFD_TIMER_CANCEL_ON_SET };
+                    let timer = libc::timerfd_create(libc::CLOCK_REALTIME, 0);
+                    let setting = libc::itimerspec { it_value: end, ..std::mem::zeroed() };
+                    libc::timerfd_settime(
+                        timer,
+                        libc::TFD_TIMER_ABSTIME | cancel,
+                        &setting,
+                        none.cast(),
+                    );
+                    libc::eventfd_read(timer, &mut 0);
+                }
+                _ => thread::sleep(duration),
+            }
+        }
+    }
+
+    /// Writes to one connection until the process ends, and never reads from it.
+    fn send_endless_stream() {
+        let (mut stream, _) = TcpListener::bind("0.0.0.0:81").unwrap().accept().unwrap();
+        while stream.write_all(b"block").is_ok() {
+            thread::sleep(Duration::from_millis(10));
+        }
+    }
+
+    /// Logs how the stream from n1 ends, and how another attempt to connect does.
+    fn receive_stream() {
+        let address = "127.0.0.11:81".parse().unwrap();
+        let connect = || TcpStream::connect_timeout(&address, Duration::from_millis(50));
+        thread::sleep(Duration::from_millis(5));
+        let mut stream = connect().unwrap();
+        if std::env::var_os("SENDS_GREETING").is_some() {
+            stream.write_all(b"hello").unwrap();
+        }
+
+        stream.set_read_timeout(Some(Duration::from_millis(50))).unwrap();
+        let ending = stream.read_to_end(&mut Vec::new()).map(drop).map_err(|error| error.kind());
+        println!(
+            "read: {ending:?}, connect: {:?}",
+            connect().map(drop).map_err(|error| error.kind())
+        );
+    }
+
+    fn read_freed_memory() {
+        // SAFETY: This is the bug under test. The block is small, so its page stays mapped.
+        let byte = unsafe {
+            let block = std::hint::black_box(libc::malloc(64).cast::<u8>());
+            block.add(40).write_volatile(1);
+            libc::free(std::hint::black_box(block).cast());
+            block.add(40).read_volatile()
+        };
+        println!("the freed byte is {byte}");
     }
 
     /// Fills pipes that nobody reads.

@@ -78,6 +78,14 @@ mod linux {
                 store(&open(path, 0)?, &bytes(text), offset.parse().unwrap(), len.parse().unwrap())
             }
             ["store-late", path, ending] => store_late(&open(path, 0)?, ending),
+            ["background", ref command @ ..] => {
+                let command = command.join(" ");
+                thread::spawn(move || {
+                    let result = perform(&command.split(' ').collect::<Vec<_>>());
+                    println!("{command}: {:?}", result.map_err(|error| error.kind()));
+                });
+                Ok(())
+            }
             ["sleep", millis] => {
                 thread::sleep(Duration::from_millis(millis.parse().unwrap()));
                 Ok(())

@@ -409,6 +409,41 @@ fn jump_moves_only_the_wall_clock_and_pause_moves_both() {
 }
 
 #[test]
+fn jump_back_is_applied_in_full_and_outlasts_a_restart() {
+    let server = operator::scripted("date +%s; sleep 0.1; date +%s; exec FIXTURE rename", "");
+    let faults =
+        "fault = [{ jump = { at = '50ms', target = 'n1', by = '1h', direction = 'behind' } },
+                           { crash = { at = '200ms', for = '10ms', node = 'n1' } }]";
+    let log = run(&server, 1, faults, &[]).log;
+    let seconds: Vec<i64> = log.iter().filter_map(|line| line.parse().ok()).collect();
+    assert_eq!([seconds[1] - seconds[0], seconds[2] - seconds[0]], [-3600, -3600]);
+}
+
+#[test]
+fn only_waits_for_a_time_of_day_follow_a_jump() {
+    let server = fixture(&["waits"]);
+    for (direction, millis) in [("behind", 300), ("ahead", 100)] {
+        let jump = format!(
+            "[[fault]]\njump = {{ at = '50ms', target = 'n1', by = '100ms', direction = '{direction}' }}"
+        );
+        let run = run(&server, 1, &jump, &[("cluster.clients", "0"), ("limits.duration", "400ms")]);
+        for kind in ["futex", "sleep", "timerfd"] {
+            run.assert_logged(&format!("{kind} {millis}"));
+        }
+        run.assert_logged("cancel-on-set 50");
+        run.assert_logged("relative 200");
+    }
+}
+
+#[test]
+fn freed_memory_is_overwritten_unless_the_description_says_otherwise() {
+    for (keys, byte) in [("", 165), ("env.GLIBC_TUNABLES = ''", 1)] {
+        let server = operator::scripted("exec FIXTURE freed", keys);
+        run(&server, 1, "", &[]).assert_logged(&format!("the freed byte is {byte}"));
+    }
+}
+
+#[test]
 fn streams_survive_an_unreliable_network() {
     let server = load(&description(&["network", "127.0.0.11"])).unwrap();
     let settings = [("cluster.clients", "0"), ("limits.duration", "10s")];
@@ -592,6 +627,7 @@ fn direct_transfers_must_be_aligned() {
     let run = run(&fixture(&["direct"]), 1, "", &[]);
     run.assert_logged("reads: [Some(88), None, None, Some(0)]");
     run.assert_logged("writes: [Some(512), None, None]");
+    run.assert_logged("misaligned buffer: [None, None]");
 }
 
 #[test]

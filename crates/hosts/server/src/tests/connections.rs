@@ -42,6 +42,27 @@ fn killed_server_leaves_no_connection_half_open() {
 }
 
 #[test]
+fn peer_sees_what_linux_shows_when_a_sender_goes_down() {
+    let refused = "connect: Err(ConnectionRefused)";
+    for (how, keys, expected) in [
+        ("kill", "", format!("read: Ok(()), {refused}")),
+        ("stop", "", format!("read: Ok(()), {refused}")),
+        ("kill", "env.SENDS_GREETING = '1'", format!("read: Err(ConnectionReset), {refused}")),
+        ("power", "", "read: Err(WouldBlock), connect: Err(TimedOut)".to_owned()),
+    ] {
+        let server = scripted("exec FIXTURE stream {id}", keys);
+        let crash = format!(
+            "[[fault]]\ncrash = {{ at = '100ms', for = '180ms', node = 'n1', how = '{how}' }}"
+        );
+        let settings = [("cluster.nodes", "2"), ("cluster.clients", "0"), ("net.delay", "1ms")];
+        let run = simulate(&server, &short_plan(1, &crash, &settings));
+
+        let first = run.other_logs.iter().find(|(_, line)| line.starts_with("read"));
+        assert_eq!(first.map(|(_, line)| line), Some(&expected), "{how} {keys}");
+    }
+}
+
+#[test]
 fn client_program_does_not_wait_for_a_node_that_has_lost_power() {
     // Each client program sends one request at a time to n1, and has no timeout. The power fails
     // after n1 has acknowledged the segments of a request, while it syncs the write.

@@ -457,6 +457,21 @@ fn antithesis_assertions_fail_the_run_or_count_as_coverage() {
 }
 
 #[test]
+fn assertion_is_never_dropped_in_silence() {
+    let verdict = |details: &str| {
+        let fields = r#""assert_type":"always","hit":true,"must_hit":true,"condition":false"#;
+        let line =
+            format!(r#"{{"antithesis_assert":{{{fields},"message":"m","details":{details} }} }}"#);
+        let script = r#"printf "%s\n" "$LINE" > $ANTITHESIS_SDK_LOCAL_OUTPUT; exec FIXTURE rename"#;
+        run(&scripted(script, &format!("env.LINE = '{line}'")), 1, "", &[])
+    };
+    assert_eq!(verdict(r#""\udcff""#).signature(), "sut/assertion#m");
+
+    let problem = verdict("NaN").report.setup_error.expect("the line is not JSON");
+    assert!(problem.contains("invalid line") && problem.contains(r#""details":NaN"#), "{problem}");
+}
+
+#[test]
 fn scenario_can_leave_out_the_workload_with_its_check() {
     let server = store(&(shell("workload", "echo working") + &shell("check", "echo checking")));
 

@@ -80,6 +80,44 @@ fn rename_is_not_committed_by_the_sync_of_an_overwrite() {
     assert_eq!(durable(&format!("{rename}, write a 8192 o*1, fdatasync a")), "a=o*8193 b=n*1");
 }
 
+/// Performs `commands` on a disk whose syncs take 20 ms, and that loses all unsynced changes.
+fn perform_slowly(commands: &str, faults: &str) -> Run {
+    perform(commands, 1, faults, &[LOSES_EVERYTHING[0], LOSES_EVERYTHING[1], ("disk.sync", "20ms")])
+}
+
+#[test]
+fn sync_does_not_cover_the_changes_that_overtake_it() {
+    for sync in ["fsync a", "fdatasync a", "write-dsync a 0 o*1"] {
+        let commands = format!(
+            "write a 0 o*1, background {sync}, sleep 5, write a 1 n*1, rename a b, resize missing/a 0"
+        );
+        let run = perform_slowly(&commands, "");
+
+        // The failure shows that the main thread has finished before the sync.
+        assert!(run.log[0].starts_with("resize missing/a"), "{:?}", run.log);
+        assert_eq!(run.log[1], format!("{sync}: Ok(())"));
+        assert_eq!(found(&run), "a=o*1");
+    }
+}
+
+#[test]
+fn syncs_overlap_and_each_has_its_own_result() {
+    let failure = "[[fault]]\ndisk = { at = '1ms', for = '1s', node = 'n1', what = 'sync-keeps', \
+                   chance = 1, files = 'a' }";
+    let commands = "write a 0 o*1, write b 0 o*1, background fsync a, sleep 5, background fsync b";
+    let run = perform_slowly(commands, failure);
+    assert_eq!(run.log[1], "fsync b: Ok(())");
+    assert!(run.log[0].starts_with("fsync a: Err"), "{:?}", run.log);
+    assert_eq!(found(&run), "a= b=o*1");
+
+    let steps = run.events.iter().filter_map(|event| match event {
+        EventKind::SyncStart { path, .. } if !path.is_empty() => Some("start"),
+        EventKind::Disk { act: EffectKind::Sync, .. } => Some("end"),
+        _ => None,
+    });
+    assert_eq!(Vec::from_iter(steps), ["start", "start", "end", "end"]);
+}
+
 #[test]
 fn o_dsync_syncs_only_its_own_pages() {
     let commands = format!("{OLD_FILE}, write a 0 n*8192, write-dsync a 5000 n*1");

@@ -33,6 +33,13 @@ struct Operation {
 }
 
 cases! {
+    fn mode_of_the_file_for_assertions_can_be_set() {
+        // Antithesis's SDK for C++ opens its output in this way, and turns itself off if that fails.
+        let path = std::env::var("ANTITHESIS_SDK_LOCAL_OUTPUT").unwrap_or("assertions".to_owned());
+        let file = fs::File::create(path).unwrap();
+        show!(fchmod(std::os::fd::AsRawFd::as_raw_fd(&file), 0o644));
+    }
+
     fn flock_belongs_to_the_description() {
         let first = create(c"file");
         let second = create(c"file");
