@@ -57,6 +57,8 @@ pub(super) struct Latency {
     /// Whether the caller has to wait. Syncs always block, and other operations block only during a
     /// stall.
     pub(super) blocks: bool,
+    /// The event that records the start of a sync, if there is one.
+    pub(super) start: Option<u64>,
 }
 
 impl Storage {
@@ -111,11 +113,14 @@ impl Storage {
         }
 
         // Only a node with threads can act while one of its syncs is in flight.
+        let mut start = None;
         if effect.is_sync() && world.effective_plan.contract.crash_model != CrashModel::Minimal {
-            world.record(cause, EventKind::SyncStart { node, path: effect.path().clone() });
+            start = Some(
+                world.record(cause, EventKind::SyncStart { node, path: effect.path().clone() }),
+            );
         }
 
-        Latency { duration: sampled + stalled, blocks: stalled > 0 || effect.is_sync() }
+        Latency { duration: sampled + stalled, blocks: stalled > 0 || effect.is_sync(), start }
     }
 
     /// Applies an operation to the disk and records the result. `cause` is the event that caused

@@ -10,7 +10,7 @@
 use std::collections::VecDeque;
 
 use squall_environment::SyncScope;
-use squall_system::{DiskFailure, FileEffect, Input, Nanos};
+use squall_system::{DiskFailure, Effect, FileEffect, Input, Nanos};
 
 use crate::cluster::mailbox::Mailbox;
 
@@ -35,8 +35,21 @@ pub(super) struct ConcurrentSync {
     pub(super) token: u64,
     pub(super) effect: FileEffect,
     pub(super) scope: SyncScope,
-    /// The sequence number of the event that caused the node to submit the sync.
-    pub(super) cause: u64,
+    /// The sequence number of the event that records the start of the sync.
+    pub(super) start: u64,
+}
+
+impl ConcurrentSync {
+    /// Gives the sync the new name of its file, if that or one of its directories has been renamed.
+    pub(super) fn follow_rename(&mut self, from: &str, to: &str) {
+        if let Effect::Sync { path } | Effect::SyncData { path, .. } | Effect::SyncDir { dir: path } =
+            &mut self.effect
+            && let Some(rest) = path.strip_prefix(from)
+            && (rest.is_empty() || rest.starts_with('/'))
+        {
+            *path = format!("{to}{rest}").into();
+        }
+    }
 }
 
 struct Batch {

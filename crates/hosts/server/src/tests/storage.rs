@@ -97,6 +97,9 @@ fn sync_does_not_cover_the_changes_that_overtake_it() {
         assert!(run.log[0].starts_with("resize missing/a"), "{:?}", run.log);
         assert_eq!(run.log[1], format!("{sync}: Ok(())"));
         assert_eq!(found(&run), "a=o*1");
+
+        let names_new_path = |event: &EventKind| matches!(event, EventKind::Disk { act: EffectKind::Sync, path, .. } if &**path == "b");
+        assert!(run.events.iter().any(names_new_path), "{sync}");
     }
 }
 

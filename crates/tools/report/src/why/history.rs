@@ -59,8 +59,8 @@ struct Copies<'a> {
     /// The term of the entry at each index.
     entries: BTreeMap<u64, u64>,
     files: BTreeSet<&'a str>,
-    /// The files whose copy has not been synced.
-    unsynced: BTreeSet<&'a str>,
+    /// The files whose copy has not been synced, each with the event that wrote it.
+    unsynced: BTreeMap<&'a str, u64>,
     /// Whether the node has yet to report its entries as durable.
     is_volatile: bool,
     /// Whether the node has ever had a copy.
@@ -98,7 +98,7 @@ impl<'a> Subject<'a> {
         for event in trace.between(0..end.saturating_add(1)) {
             let Some(node) = node_of(event) else { continue };
             let copies = nodes.entry(node).or_default();
-            let Some(mut step) = self.step(event, copies) else { continue };
+            let Some(mut step) = self.step(trace, event, copies) else { continue };
             copies.is_holder |= step == Step::Copied;
 
             // A second acknowledgment answers a retry, and tells less than the entries do.
@@ -138,7 +138,7 @@ impl<'a> Subject<'a> {
     }
 
     /// Returns what `event` does to the subject, and updates the `copies` of its node.
-    fn step(&self, event: &'a Event, copies: &mut Copies<'a>) -> Option<Step> {
+    fn step(&self, trace: Trace<'a>, event: &'a Event, copies: &mut Copies<'a>) -> Option<Step> {
         match &event.kind {
             EventKind::Reply { result: ReplyKind::Ok, .. }
                 if event.kind.subject().op == self.op =>
@@ -151,9 +151,9 @@ impl<'a> Subject<'a> {
             EventKind::Raft { raft_event, .. } => self.entry_step(*raft_event, copies),
             EventKind::Disk { path, values, error: Some(_), .. } => {
                 let has_value = self.op.is_some_and(|op| values.contains(&op));
-                (has_value || copies.unsynced.contains(&**path)).then_some(Step::Lost)
+                (has_value || copies.unsynced.contains_key(&**path)).then_some(Step::Lost)
             }
-            EventKind::Disk { .. } => self.file_step(event, copies),
+            EventKind::Disk { .. } => self.file_step(trace, event, copies),
             EventKind::DamageRead { path, .. } | EventKind::DiskFault { path, .. } => {
                 copies.files.contains(&**path).then_some(Step::Lost)
             }
@@ -192,18 +192,26 @@ impl<'a> Subject<'a> {
         }
     }
 
-    fn file_step(&self, event: &'a Event, copies: &mut Copies<'a>) -> Option<Step> {
+    fn file_step(
+        &self,
+        trace: Trace<'a>,
+        event: &'a Event,
+        copies: &mut Copies<'a>,
+    ) -> Option<Step> {
         let EventKind::Disk { act, path, source, values, .. } = &event.kind else { return None };
         let path = &**path;
         if values.contains(&self.op?) {
-            copies.unsynced.insert(path);
+            copies.unsynced.insert(path, event.seq);
             let is_first = copies.files.is_empty();
             copies.files.insert(path);
             return (is_first || *act == EffectKind::Append).then_some(Step::Copied);
         }
 
         match act {
-            EffectKind::Sync => copies.unsynced.remove(path).then_some(Step::Synced),
+            EffectKind::Sync if *copies.unsynced.get(path)? < trace.sync_start(event) => {
+                copies.unsynced.remove(path);
+                Some(Step::Synced)
+            }
             EffectKind::Rename
                 if source.as_ref().is_some_and(|old| copies.files.remove(&**old)) =>
             {

@@ -62,6 +62,15 @@ impl<'a> Trace<'a> {
         self.event(event.cause).filter(|cause| cause.seq < event.seq)
     }
 
+    /// Returns the sequence number at which the completed `sync` began. It covers no later change.
+    ///
+    /// A server's sync can overlap other operations, and then has its start as its cause.
+    pub(super) fn sync_start(self, sync: &Event) -> u64 {
+        let start =
+            self.cause(sync).filter(|cause| matches!(cause.kind, EventKind::SyncStart { .. }));
+        start.unwrap_or(sync).seq
+    }
+
     /// Returns `event` and its transitive causes, latest first.
     pub(super) fn causes(self, event: &'a Event) -> impl Iterator<Item = &'a Event> {
         std::iter::successors(Some(event), move |event| self.cause(event))

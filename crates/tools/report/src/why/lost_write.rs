@@ -50,7 +50,10 @@ impl<'a> Window<'a> {
                     dropped.remove(path);
                 }
                 Some((EffectKind::Sync, path)) if !dropped.contains(path) => {
-                    if let Some(change) = window.unsynced.remove(path) {
+                    if let Some(&change) = window.unsynced.get(path)
+                        && change.seq < trace.sync_start(event)
+                    {
+                        window.unsynced.remove(path);
                         window.synced.entry(path).or_insert((change, event));
                     }
                 }
@@ -145,9 +148,8 @@ fn is_lost(trace: Trace<'_>, path: &str, change: &Event, crash: &Event) -> bool 
     let settles = |event: &Event| match (&event.kind, disk_operation(event)) {
         (EventKind::WriteBack { path: file, .. }, _) => &**file == path,
         (EventKind::Disk { source: Some(source), .. }, _) if &**source == path => true,
-        (_, Some((EffectKind::Sync | EffectKind::Remove | EffectKind::Rename, file))) => {
-            file == path
-        }
+        (_, Some((EffectKind::Sync, file))) => file == path && change.seq < trace.sync_start(event),
+        (_, Some((EffectKind::Remove | EffectKind::Rename, file))) => file == path,
         _ => false,
     };
     let later = trace.at(node, change.seq..crash.seq);

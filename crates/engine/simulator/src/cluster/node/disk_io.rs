@@ -7,6 +7,7 @@ use squall_system::{DiskFailure, Effect, FileEffect, Input, Nanos};
 
 use super::{SimNode, iteration_stream};
 use crate::cluster::crashes::ArmedCrash;
+use crate::cluster::storage::Latency;
 use crate::cluster::submissions::{ConcurrentSync, SubmissionStep};
 use crate::erased::Message;
 use crate::plan::FaultNumber;
@@ -98,28 +99,28 @@ impl SimNode {
             return self.crash_at(world, armed, &effect);
         }
 
-        let cause = self.cause;
-        let latency = self.storage.begin(world, &effect, 0, cause).duration;
+        let Latency { duration, start, .. } = self.storage.begin(world, &effect, 0, self.cause);
+        let start = start.unwrap_or(self.cause);
         if let Some(armed) = crash {
-            self.schedule_crash_within(world, armed, latency);
+            self.schedule_crash_within(world, armed, duration);
         }
 
         let scope = self.disk_mut().begin_sync(&effect);
-        self.submissions.syncs.push(ConcurrentSync { token, effect, scope, cause });
-        self.busy_until = self.busy_until.max(world.now() + latency);
-        self.schedule(world, latency, ScheduledNodeEvent::Synced { token });
+        self.submissions.syncs.push(ConcurrentSync { token, effect, scope, start });
+        self.busy_until = self.busy_until.max(world.now() + duration);
+        self.schedule(world, duration, ScheduledNodeEvent::Synced { token });
     }
 
     /// Completes a concurrent sync once its latency has elapsed.
     pub(super) fn finish_concurrent_sync(&mut self, world: &mut World<'_>, token: u64) {
         let syncs = &mut self.submissions.syncs;
         let position = syncs.iter().position(|sync| sync.token == token);
-        let ConcurrentSync { effect, scope, cause, .. } =
+        let ConcurrentSync { effect, scope, start, .. } =
             syncs.remove(position.expect("the sync is under way"));
 
-        let result = self.storage.apply(world, &effect, Some(&scope), cause);
+        let result = self.storage.apply(world, &effect, Some(&scope), start);
         let failure = result.err().map(|error| DiskFailure::new(&effect, error));
-        self.handle_input(world, Input::Completed { token, failure }, cause);
+        self.handle_input(world, Input::Completed { token, failure }, start);
     }
 
     /// Chooses the moment of a crash during a sync. It matters, because the node keeps running.
@@ -192,6 +193,8 @@ impl SimNode {
     fn complete_submitted(&mut self, world: &mut World<'_>, effect: &FileEffect) {
         if let Err(error) = self.storage.apply(world, effect, None, self.submissions.cause()) {
             self.submissions.fail(DiskFailure::new(effect, error), &mut self.mailbox);
+        } else if let Effect::Rename { from, to } = effect {
+            self.submissions.syncs.iter_mut().for_each(|sync| sync.follow_rename(from, to));
         }
     }
 }

@@ -32,6 +32,7 @@ fn claims(explanation: &Explanation) -> Vec<&'static str> {
 /// the write. `put` invokes the write, `ok` acknowledges it, and the other words act on n1's disk.
 pub(crate) fn lost_write(mut trace: TraceBuilder, script: &str) -> Explanation {
     let mut written = 0;
+    let mut sync_start = 0;
     for step in script.split_whitespace() {
         let (verb, path) = step.split_once(':').unwrap_or((step, ""));
         match verb {
@@ -55,7 +56,14 @@ pub(crate) fn lost_write(mut trace: TraceBuilder, script: &str) -> Explanation {
             "create" => trace.disk(1, EffectKind::Create, path),
             "write" => trace.disk(1, EffectKind::Write, path),
             "rename" => trace.disk(1, EffectKind::Rename, path),
-            "begin-sync" => trace.add(EventKind::SyncStart { node: 1, path: path.into() }),
+            "begin-sync" => {
+                sync_start = trace.add(EventKind::SyncStart { node: 1, path: path.into() });
+                sync_start
+            }
+            "end-sync" => {
+                trace.because(sync_start);
+                trace.disk(1, EffectKind::Sync, path)
+            }
             "sync" => trace.disk(1, EffectKind::Sync, path),
             "fail-sync" => trace.failed(1, EffectKind::Sync, path),
             "drop" => {
@@ -93,6 +101,8 @@ fn missing_sync_is_distinguished_from_a_reply_that_overtook_it() {
         ("put store:wal ok power", "AnsweredWithoutSync"),
         ("put write:wal begin-sync:wal ok power", "AnsweredDuringSync"),
         ("put store:wal ok begin-sync:wal power", "AnsweredWithoutSync"),
+        ("put begin-sync:wal store:wal end-sync:wal ok power", "AnsweredWithoutSync"),
+        ("create:wal sync-dir: put store:wal begin-sync:wal end-sync:wal ok power", "StoredInTime"),
         ("put store:wal begin-sync:wal ok power", "AnsweredDuringSync"),
         ("put store:wal begin-sync:wal ok kill power power", "AnsweredDuringSync"),
         ("put store:wal begin-sync:wal fail-sync:wal ok power", "AnsweredAfterFailedSync"),

@@ -632,12 +632,19 @@ impl<'a> Check<'a> {
                 }
                 _ => false,
             };
+            // A sync that began before the write doesn't cover it.
+            let began_earlier = |sync: &Event| {
+                let cause = self.events.get(sync.cause as usize);
+                cause.is_some_and(|start| {
+                    start.seq < first.seq && is_on_file("disk.sync-start", start)
+                })
+            };
             let is_lost = is_write(first)
                 && is_on_file(first.kind.name(), first)
                 && matches!(crash.kind, EventKind::Crash { node, how: CrashKind::Power, .. } if node == writer)
                 && !since_first(crash.seq)
                     .take_while(|event| !is_failed_sync(event, writer, path))
-                    .any(|event| is_on_file("disk.sync", event));
+                    .any(|event| is_on_file("disk.sync", event) && !began_earlier(event));
             is_lost.then(|| {
                 since_first(self.step.seq).any(|event| is_on_file("disk.sync-start", event))
             })
