@@ -175,6 +175,25 @@ fn script_that_outlives_its_child_hides_no_crash() {
 }
 
 #[test]
+fn wrapper_in_the_book_tests_a_shutdown_on_another_signal() {
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../../book/src/reference/servers/starting.md");
+    let page = std::fs::read_to_string(path).unwrap();
+    let mut blocks = page.split("```").filter_map(|block| block.strip_prefix("toml,ignore\n"));
+    let wrapper = blocks.find(|block| block.contains("kill -INT")).unwrap();
+
+    let stop = "[[fault]]\ncrash = { at = '100ms', for = '10ms', node = 'n1', how = 'stop' }";
+    let with = |shutdown: &str| {
+        let script = format!("trap \"echo leaving; {shutdown}\" INT; FIXTURE rename & wait");
+        run(&scripted(&script, wrapper), 1, stop, &[])
+    };
+
+    let clean = with("exit 0");
+    clean.assert_logged("leaving");
+    assert_eq!(clean.signature(), "Pass");
+    assert!(with("exit 3").signature().starts_with("sut/halt"));
+}
+
+#[test]
 fn restart_script_hides_no_exit_of_the_server() {
     // The fixture exits with status 0 after SIGTERM.
     let with = |signal: &str, keys: &str| {
