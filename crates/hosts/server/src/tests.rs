@@ -444,6 +444,13 @@ fn freed_memory_is_overwritten_unless_the_description_says_otherwise() {
 }
 
 #[test]
+fn missing_checksum_is_listed_as_unsupported() {
+    let report =
+        run(&fixture(&["rename"]), 1, "net = { checksum = false, corrupt = 0.1 }", &[]).report;
+    assert!(report.unsupported.keys().any(|feature| feature.item == "net.checksum = false"));
+}
+
+#[test]
 fn streams_survive_an_unreliable_network() {
     let server = load(&description(&["network", "127.0.0.11"])).unwrap();
     let settings = [("cluster.clients", "0"), ("limits.duration", "10s")];
