@@ -385,8 +385,8 @@ impl TrialRun {
             None => {
                 let first = first.expect("a run without an obstacle has failed a check");
                 if first.is_from(CheckId::Convergence) {
-                    let text = "either the replicas differ, or [digest] captures something local, \
-                                such as a node's ID";
+                    let text = "either the replicas differ, or their state or digest has something \
+                                local, such as a node's ID";
                     context = Some(text.to_owned());
                 } else if !first.is_from(CheckId::Durability) {
                     context = None;
