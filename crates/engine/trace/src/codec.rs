@@ -250,6 +250,7 @@ pub(crate) type HostFacts = NonDefault<Facts>;
 pub(crate) type HostTexts = Unhashed<Texts>;
 pub(crate) type NonEmptyText = NonDefault<Text>;
 pub(crate) type DeclaredText = Unhashed<NonDefault<Text>>;
+pub(crate) type DeclaredNumber = Unhashed<MaybeNumber>;
 pub(crate) type DeclaredFlag = Unhashed<NonDefault<Flag>>;
 pub(crate) type MaybeNode = NonDefault<Node>;
 pub(crate) type MaybePeer = NonDefault<Peer>;

@@ -16,12 +16,12 @@ use squall_system::{
 };
 
 use crate::codec::{
-    AdminFields, Annotation, ClientOp, Codec, DeclaredFlag, DeclaredKinds, DeclaredText, ErrorText,
-    Fault, Flag, Flatten, Hex, HostTexts, KindTable, LogEntries, MaybeErrorText, MaybeFault,
-    MaybeFlag, MaybeName, MaybeNode, MaybeNumber, MaybePeer, MaybeText, MessageType, Name,
-    NativeName, Nested, Node, NonEmptyNodes, NonEmptyText, Number, OpAnnotations, OpFields, OpRef,
-    Peer, Received, ReportedHex, ReportedTerm, Request, Sent, SentTo, SummaryFields, Text, Texts,
-    Variations, ViolationFields, fields, first,
+    AdminFields, Annotation, ClientOp, Codec, DeclaredFlag, DeclaredKinds, DeclaredNumber,
+    DeclaredText, ErrorText, Fault, Flag, Flatten, Hex, HostTexts, KindTable, LogEntries,
+    MaybeErrorText, MaybeFault, MaybeFlag, MaybeName, MaybeNode, MaybeNumber, MaybePeer, MaybeText,
+    MessageType, Name, NativeName, Nested, Node, NonEmptyNodes, NonEmptyText, Number,
+    OpAnnotations, OpFields, OpRef, Peer, Received, ReportedHex, ReportedTerm, Request, Sent,
+    SentTo, SummaryFields, Text, Texts, Variations, ViolationFields, fields, first,
 };
 use crate::exemption::AppliedExemption;
 use crate::fault::{FaultDetail, FaultKind};
@@ -797,6 +797,8 @@ fields! {
         has_operator: bool = DeclaredFlag("operator"),
         /// Whether the cluster adds the nodes that it discovers, so that it may undo a removal.
         auto_join: bool = DeclaredFlag,
+        /// The most voters that the service can do without, if it needs more than a majority.
+        max_unavailable: Option<u64> = DeclaredNumber,
         /// Whether healthy followers answer reads with an error, instead of a redirect or a value.
         followers_reject: bool = DeclaredFlag,
         /// Whether requests and runs take much real time.
@@ -826,6 +828,7 @@ impl SystemContract {
             is_expensive: contract.server.is_expensive,
             is_black_box: contract.server.is_black_box,
             auto_join: contract.server.auto_join,
+            max_unavailable: contract.server.max_unavailable,
             followers_reject: contract.server.follower_refusal
                 == Some(squall_system::Refusal::Dropped),
             ..SystemContract::default()

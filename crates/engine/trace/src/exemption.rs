@@ -70,6 +70,8 @@ exemptions! {
     RaftRestart = "raft-restart",
     /// A cluster changes its members without being asked.
     SelfManagedMembers = "self-managed-members",
+    /// A node is excused because a request may have changed its membership, or not.
+    ChangeInDoubt = "change-in-doubt",
 }
 
 fields! {

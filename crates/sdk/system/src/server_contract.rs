@@ -35,6 +35,8 @@ pub struct ServerContract {
     /// Whether the cluster adds the nodes that it discovers, without being asked. It may then also
     /// undo a removal.
     pub auto_join: bool,
+    /// The most voters that the service can do without, if it needs more than a majority.
+    pub max_unavailable: Option<u64>,
     /// The way in which a server's operator replaces a voter that has lost its disk, if there is one.
     pub replace: Option<Replacement>,
     /// Whether a server's operator can ask each replica for a digest of its state.
@@ -61,6 +63,7 @@ impl ServerContract {
         unsynced_files: &[],
         has_kernel: false,
         auto_join: false,
+        max_unavailable: None,
         replace: None,
         digest: false,
         serves_clients: None,
