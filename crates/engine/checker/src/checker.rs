@@ -13,7 +13,7 @@
 //!
 //! # Exemptions
 //!
-//! No check skips a node by itself. A node's [state](NodeState) decides whether it still owes its term,
+//! No check skips a node by itself. The [`Roster`] decides whether it still owes its term,
 //! vote and log, and `Checker::release` is the only way to free it from them.
 //!
 //! # Servers
@@ -30,9 +30,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use squall_history::linearizability::{SearchLimits, explain_each_key};
 use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{
-    AdminRequest, ConfChange, DiskFault, EntryFingerprint, Key, MessageKind, MessageSummary, Nanos,
-    NodeId, NodeSet, Op, Output, RaftEvent, RaftEventKind, RaftEventKinds, RaftStatus,
-    RaftVariation, Role,
+    DiskFault, EntryFingerprint, Key, MessageKind, MessageSummary, Nanos, NodeId, NodeSet, Op,
+    Output, RaftEvent, RaftEventKind, RaftEventKinds, RaftStatus, RaftVariation, Role,
 };
 use squall_trace::text::format_time;
 use squall_trace::{
@@ -65,8 +64,7 @@ use crate::invariants::{
     CHECKS, apply_order, convergence, durability, exactly_once, inputs, leader_append_only, lease,
     lost_writes, read_freshness, snapshot_prefix, state_machine_safety, sut,
 };
-use crate::membership::{Membership, MembershipTracker};
-use crate::node_states::{self, NodeState, NodeStates};
+use crate::membership::Membership;
 use crate::pending_configs::PendingConfigs;
 use crate::per_node::PerNode;
 use crate::prerequisite::Prerequisite;
@@ -75,6 +73,7 @@ use crate::replica::{LogEntry, Replica};
 use crate::replicated::Replicated;
 use crate::requests::Requests;
 use crate::resources::ResourceUsage;
+use crate::roster::{Duty, EvidenceContext, Owed, Roster};
 use crate::state_digests::{ReportedState, Source, StateDigests};
 use crate::state_tables::StateTables;
 use crate::tested::TestedChecks;
@@ -88,12 +87,9 @@ use crate::violation_log::{Inputs, NodeEvent, ViolationLog};
 pub struct Checker {
     violation_log: ViolationLog,
     pub(crate) replicas: PerNode<Replica>,
-    membership: MembershipTracker,
-    node_states: NodeStates,
+    roster: Roster,
     /// The exemptions that have applied, until the simulator records them.
     exemptions: Vec<AppliedExemption>,
-    /// The damaged nodes whose exemption has been recorded.
-    excused: NodeSet,
     /// The latest response to a server's request `members`.
     listed_members: Option<Statement>,
     has_operator: bool,
@@ -120,6 +116,8 @@ pub struct Checker {
     resuming: NodeSet,
     /// The servers that have been forced to be the only member, and have not worked since.
     forcing: NodeSet,
+    /// The forced voters, until they have a leader.
+    rebuilding: NodeSet,
     pending_configs: PendingConfigs,
     config_safety: ConfigSafety,
     admin_responses: AdminAnswers,
@@ -185,13 +183,7 @@ impl Checker {
     /// Creates a checker for a cluster with the given initial members.
     #[must_use]
     pub fn new(members: InitialMembers) -> Checker {
-        let all = members.voters.union(members.learners);
-        Checker {
-            membership: MembershipTracker::new(members),
-            node_states: NodeStates::new(all),
-            sut: HaltCheck::new(all),
-            ..Checker::default()
-        }
+        Checker { roster: Roster::new(members), ..Checker::default() }
     }
 
     /// Lets the run pass even if no client operation succeeds.
@@ -207,12 +199,11 @@ impl Checker {
         self.followers_reject = contract.followers_reject;
         self.spec = Specification::new(contract);
         self.is_black_box = contract.is_black_box;
-        self.membership.adopt(contract);
+        self.roster.adopt(contract);
 
         self.has_operator = contract.has_operator;
         if self.has_operator {
             self.formation = Formation::pending();
-            self.node_states = NodeStates::of_servers();
         }
     }
 
@@ -276,24 +267,11 @@ impl Checker {
         self.sut.not_ready(node)
     }
 
-    /// Returns the state of `node`, which says what it owes.
-    #[must_use]
-    pub fn node_state(&self, node: NodeId) -> NodeState {
-        self.node_states.get(node, self.membership.configuration().members())
-    }
-
-    /// Returns the nodes that are [damaged](NodeState::Damaged).
+    /// Returns the roster, which says what each node owes.
     #[inline]
     #[must_use]
-    pub fn damaged_nodes(&self) -> NodeSet {
-        self.node_states.damaged()
-    }
-
-    /// Returns the nodes that have yet to show that they have [joined](NodeState::Joining).
-    #[inline]
-    #[must_use]
-    pub fn joining_nodes(&self) -> NodeSet {
-        self.node_states.joining()
+    pub fn roster(&self) -> &Roster {
+        &self.roster
     }
 
     /// Takes the oldest exemption that the checker has applied. The caller must record it as an event.
@@ -305,12 +283,20 @@ impl Checker {
     /// Returns the requests and the damage that may justify an exit of `node`.
     #[must_use]
     pub fn exit_context(&self, node: NodeId) -> ExitContext {
-        let may_be_removed =
-            self.node_states.is_leaving(node) || self.membership.may_be_removed(node);
+        let roster = &self.roster;
+        let may_leave = match roster.owes(node, Duty::KeepRunning) {
+            Owed::NotItsJob | Owed::Excused(Exemption::ChangeInDoubt) => true,
+            Owed::Yes | Owed::Excused(_) => false,
+        };
+
         ExitContext {
-            is_returning: self.node_states.returning().contains(node),
-            has_untracked_damage: self.node_states.with_unseen_damage().contains(node),
-            ..self.sut.context(node, &self.membership, self.node_state(node), may_be_removed)
+            may_stop: self.sut.is_asked_to_stop(node),
+            may_leave,
+            may_be_joining: roster.is_newcomer(node),
+            is_returning: roster.is_returning(node),
+            has_untracked_damage: roster.has_unseen_damage(node),
+            is_exposed_to_damage: roster.damaged().contains(node),
+            ..ExitContext::default()
         }
     }
 
@@ -318,7 +304,7 @@ impl Checker {
     #[inline]
     #[must_use]
     pub fn membership(&self) -> Membership {
-        self.membership.membership()
+        self.roster.quorums()
     }
 
     /// Returns `true` if an operator has forced a new set of voters to recover from quorum loss.
@@ -391,7 +377,7 @@ impl Checker {
             Some(statement) => member_agreement::compare_with_requests(
                 statement,
                 working,
-                &self.membership,
+                &self.roster,
                 &self.replicas,
             ),
             None => MemberComparison::Impossible,
@@ -430,7 +416,13 @@ impl Checker {
 
         self.sut.observe(&event.kind);
         self.refusals.observe(event);
-        self.observe_node_states(event);
+
+        // A request is judged by the members from before it.
+        if let EventKind::AdminInvoke { id, admin } = &event.kind {
+            let configuration = self.roster.configuration();
+            self.admin_responses.on_invoke((seq, *id), admin, configuration, &self.replicas);
+        }
+        self.update_roster(event);
         self.observe_server(event);
 
         // The specification judges a step by the state before it, so it must see the event before
@@ -447,10 +439,6 @@ impl Checker {
             EventKind::Request { node, id } => {
                 let led = self.election_safety.highest_leader_term();
                 self.requests.record((seq, event.at), *node, *id, led);
-            }
-            EventKind::AdminInvoke { id, admin } => {
-                let configuration = self.membership.configuration();
-                self.admin_responses.on_invoke((seq, *id), admin, configuration, &self.replicas);
             }
             EventKind::AdminDone { id } => {
                 self.admin_responses.on_complete(seq, *id, true, &mut self.violation_log);
@@ -493,14 +481,13 @@ impl Checker {
             EventKind::StateRows { digest, changes, .. } => self.tables.define(*digest, changes),
             EventKind::Contract { contract } => self.adopt(contract),
             EventKind::DiskContents { node, found } => {
-                let is_damaged = self.node_states.with_unseen_damage().contains(*node);
+                let is_damaged = self.roster.has_unseen_damage(*node);
                 let damaged_log = is_damaged.then_some(self.replicas[*node].durable);
                 self.durability.observe(seq, *node, found, damaged_log);
             }
             _ => {}
         }
 
-        self.membership.observe(event);
         self.resources.observe(event, &mut self.violation_log);
         self.violation_log.annotate(event);
     }
@@ -510,7 +497,7 @@ impl Checker {
             Phase::FinalReads => {
                 self.final_reads = Some(seq);
                 self.durability.cluster_recovered(seq);
-                let members = self.membership.configuration().members();
+                let members = self.roster.configuration().members();
                 self.has_compared_replicas = convergence::can_compare(members, &self.replicas);
                 if !self.tables.is_used() {
                     convergence::compare(seq, members, &self.replicas, &mut self.violation_log);
@@ -522,18 +509,16 @@ impl Checker {
         }
     }
 
-    /// Updates the nodes' states, and releases a node whose state no longer binds it to its promises.
+    /// Updates the roster, and releases a node that no longer owes its promises.
     #[inline(always)]
-    fn observe_node_states(&mut self, event: &Event) {
-        let context = node_states::Context {
+    fn update_roster(&mut self, event: &Event) {
+        let context = EvidenceContext {
             requests: &self.requests,
             ready: self.formation.ready(),
             reports_apply: self.violation_log.reported.contains(RaftEventKind::Apply),
             followers_reject: self.followers_reject,
         };
-        let was_damaged = self.node_states.damaged();
-        if let Some(node) = self.node_states.observe(event, context) {
-            self.excused = self.excused.intersection(was_damaged);
+        if let Some(node) = self.roster.observe(event, context, &mut self.exemptions) {
             self.observe_damage(event, node);
         }
 
@@ -543,7 +528,7 @@ impl Checker {
                 term: Some(0), snapshot_index: 0, first_index: ..=1, ..
             } = raft_event
             && self.term_monotonic.durable(node) > 0
-            && self.has_left(node)
+            && self.roster.owes(node, Duty::KeepPromises) == Owed::Excused(Exemption::NewId)
         {
             let detail = format!("n{node} had been removed, and started afresh");
             self.release(node, Release::Removal(detail));
@@ -559,24 +544,10 @@ impl Checker {
             }
             // Wiping a removed node is how an operator prepares its ID for reuse. The node may have been
             // down, and never have learned of its removal.
-            EventKind::DiskFault { what: DiskFault::Wipe, .. }
-                if self.has_left(node) || !self.membership.may_be_member(node) =>
-            {
+            EventKind::DiskFault { what: DiskFault::Wipe, .. } if self.roster.is_outside(node) => {
                 self.release(node, Release::Operator);
             }
             _ => self.release(node, Release::Damage),
-        }
-    }
-
-    /// Returns whether `node` has been removed, and has not joined again.
-    fn has_left(&self, node: NodeId) -> bool {
-        match self.node_state(node) {
-            NodeState::Removed => true,
-            NodeState::Joining | NodeState::Damaged => {
-                self.node_states.is_former_member(node)
-                    && (self.joining_nodes().contains(node) || !self.membership.may_be_member(node))
-            }
-            NodeState::Member => false,
         }
     }
 
@@ -591,16 +562,13 @@ impl Checker {
             self.vote_durability.replace(node);
         }
 
-        let (exemption, detail) = match reason {
-            Release::Damage if !self.excused.contains(node) => {
-                self.excused.insert(node);
-                let detail = format!("n{node} may have lost durable data, and need not recover");
-                (Exemption::DamagedNode, detail)
+        self.exemptions.extend(match reason {
+            Release::Damage => self.roster.take_damage_exemption(node),
+            Release::Removal(detail) => {
+                Some(AppliedExemption::new(Exemption::NewId, [node], detail))
             }
-            Release::Removal(detail) => (Exemption::NewId, detail),
-            Release::Damage | Release::Operator => return,
-        };
-        self.exemptions.push(AppliedExemption::new(exemption, [node], detail));
+            Release::Operator => None,
+        });
     }
 
     /// Follows the formation of the cluster, and the processes that the operator starts.
@@ -625,7 +593,6 @@ impl Checker {
                 self.listed_members =
                     Some(Statement { node, seq: event.seq, configuration, has_roles: false });
             }
-            EventKind::AdminInvoke { ref admin, .. } => self.exempt_unseen_return(admin),
             EventKind::Return { node, ref outcome, .. }
                 if matches!(**outcome, Outcome::Ok { .. }) =>
             {
@@ -648,31 +615,12 @@ impl Checker {
         }
     }
 
-    /// Records the exemption for a removal that the cluster may undo without showing it. The node then
-    /// keeps counting toward the size of a quorum.
-    fn exempt_unseen_return(&mut self, request: &AdminRequest) {
-        let AdminRequest::Reconfigure { changes, .. } = request else { return };
-        for change in changes {
-            if let ConfChange::Remove(node) = *change
-                && self.membership.may_undo_removals_unseen()
-            {
-                let detail = format!(
-                    "no node reports its configuration, and `auto-join` may undo the removal of \
-                     n{node}, so it still counts toward the size of a quorum"
-                );
-                let applied = AppliedExemption::new(Exemption::SelfManagedMembers, [node], detail);
-                self.exemptions.push(applied);
-            }
-        }
-    }
-
     /// Records the ID that a server has stated, which differs from its previous one.
     ///
     /// A server that is not a member may discard its state and come back under a new ID. It is then
     /// another member, which has promised nothing. A current member has no right to do that.
     fn observe_own_id(&mut self, at: Nanos, node: NodeId, id: &str) {
-        let is_outside = self.has_left(node) || !self.membership.may_be_member(node);
-        if is_outside && self.identified.contains(node) {
+        if self.roster.is_outside(node) && self.identified.contains(node) {
             let detail = format!("n{node} was not a member, and took the new ID {id}");
             self.release(node, Release::Removal(detail));
         }
@@ -881,13 +829,7 @@ impl Checker {
     /// Checks that no acknowledged write was lost, and that no write took effect twice.
     fn check_writes(&mut self, history: &History) {
         let violations = &mut self.violation_log;
-        self.durability.finish(
-            history,
-            &self.membership,
-            &self.committed,
-            &self.states,
-            violations,
-        );
+        self.durability.finish(history, &self.roster, &self.committed, &self.states, violations);
 
         // Prefer the final reads as evidence to the reads after the power failure.
         if let Some(start) = self.final_reads {
@@ -957,15 +899,15 @@ impl Checker {
         let started = replicas.filter(|replica| replica.since.durable.is_some());
         let kept = started.map(|replica| replica.commit.min(replica.durable)).min().unwrap_or(0);
         self.forced.push(ForcedMembership { seq, kept, kept_until: self.replicated.until(voters) });
-        self.node_states.force(voters);
-        self.membership.force(seq, voters, kept);
+        self.roster.force(seq, voters, kept);
 
         // A server's recovery tool may rewrite the log and the term, and reports no events.
         if self.is_black_box {
             voters.iter().for_each(|node| self.release(node, Release::Operator));
         }
 
-        self.spec.stop();
+        self.spec.suspend();
+        self.rebuilding = voters;
         self.committed = Committed::default();
         self.commit_quorum = CommitQuorum::default();
         self.states = StateDigests::default();
@@ -977,7 +919,7 @@ impl Checker {
     }
 
     fn start(&mut self, seq: u64, node: NodeId) {
-        if let Some(voters) = self.membership.take_forced(node) {
+        if let Some(voters) = self.roster.take_forced(node) {
             self.force_membership(seq, voters);
             if self.has_operator {
                 self.forcing.insert(node);
@@ -994,7 +936,7 @@ impl Checker {
     /// Discards the volatile state of a node.
     fn start_process(&mut self, seq: u64, node: NodeId) {
         self.replicas[node].start(seq);
-        if self.node_state(node) == NodeState::Damaged {
+        if self.roster.damaged().contains(node) {
             self.release(node, Release::Damage);
         }
 
@@ -1022,10 +964,22 @@ impl Checker {
         // This must follow the checks, because the event may have ended a forced membership.
         if self.has_forced_membership() {
             let configuration = &mut self.replicas[event.node].configuration;
-            configuration.take_if(|reported| self.membership.is_overridden(reported.index));
+            configuration.take_if(|reported| self.roster.is_overridden(reported.index));
+            self.resume_spec_if_rebuilt(event);
         }
 
         self.event_order.after(event, known, &mut self.violation_log);
+    }
+
+    /// Resumes the `spec` check once the forced voters have a leader, and their recovery is over.
+    fn resume_spec_if_rebuilt(&mut self, event: NodeEvent<'_>) {
+        if self.rebuilding.contains(event.node)
+            && self.replicas[event.node].role == Role::Leader
+            && self.forcing.is_empty()
+        {
+            self.rebuilding = NodeSet::EMPTY;
+            self.spec.resume();
+        }
     }
 
     /// Restores a restarted leader's role if it has declared that it resumes its term, so that the
@@ -1067,7 +1021,7 @@ impl Checker {
             RaftEvent::Recovered { term, .. } => {
                 let durable = self.log_durability.durable_index(event.node);
                 self.log_matching.recovered(event, term.unwrap_or(0), durable);
-                if !self.node_states.damaged().union(self.forcing).contains(event.node) {
+                if !self.roster.damaged().union(self.forcing).contains(event.node) {
                     snapshot_prefix::check_recovery(event, replica, violations);
                 }
             }
@@ -1162,12 +1116,6 @@ impl Checker {
         self.check_committed_configurations(event);
     }
 
-    /// Returns the scenario's initial voters that the reported configurations have always left out.
-    #[must_use]
-    pub fn unlisted_voters(&self) -> NodeSet {
-        self.membership.unlisted_voters()
-    }
-
     /// Returns whether `node` may be able to win an election with its own vote alone.
     fn may_be_sole_voter(&self, node: NodeId) -> bool {
         let alone = NodeSet::from_iter([node]);
@@ -1191,14 +1139,14 @@ impl Checker {
 
         for (seq, raft_event) in self.pending_configs.observe(event, replica, knows_commits) {
             let event = NodeEvent { seq, raft_event: &raft_event, ..event };
-            let ends_forced_membership = self.membership.observe_committed(&raft_event);
+            let ends_forced_membership = self.roster.observe_committed(&raft_event);
             if ends_forced_membership {
-                self.config_safety.restart_from(*self.membership.configuration());
+                self.config_safety.restart_from(*self.roster.configuration());
             }
 
             self.admin_responses.observe(event, replica, &mut self.violation_log);
             if let RaftEvent::Conf { index, .. } = raft_event
-                && !self.membership.is_overridden(index)
+                && !self.roster.is_overridden(index)
             {
                 self.config_safety.observe(event, replica, &mut self.violation_log);
             }

@@ -10,6 +10,7 @@
 //! * [`Checker`] rebuilds each node's log, term and role from the events, and evaluates the
 //!   invariants as each event arrives. When the run ends, it checks durability and linearizability
 //!   and returns a [`Verdict`](squall_trace::Verdict). [`checks`] lists all checks.
+//! * [`Roster`] says what each node owes, and why it is excused.
 //! * [`exit`] decides whether a process may exit.
 //! * [`liveness`] measures the outages that clients observe, and the time to recover.
 //! * [`resources`] finds needless use of the network and the disk.
@@ -54,7 +55,6 @@ mod index_table;
 mod invariants;
 pub mod liveness;
 mod membership;
-mod node_states;
 mod pending_configs;
 mod per_node;
 mod prerequisite;
@@ -63,6 +63,7 @@ mod replica;
 mod replicated;
 mod requests;
 pub mod resources;
+mod roster;
 mod state_digests;
 mod state_tables;
 pub mod tested;
@@ -83,6 +84,6 @@ pub use invariants::member_agreement::MemberComparison;
 pub use invariants::spec::{is_ignored_request, rules_turned_off_by};
 pub use invariants::sut::endless_spin;
 pub use membership::Membership;
-pub use node_states::{NodeState, REPLICATED_WRITES};
 pub use replica::{LastChanged, LogView, Replica};
+pub use roster::{Duty, Owed, REPLICATED_WRITES, Roster, Seat};
 pub use tested::{TestedChecks, checks_by_raft_event, checks_enabled_by};

@@ -30,8 +30,7 @@ use std::fmt;
 use squall_history::{OpId, Outcome};
 use squall_system::options::SECOND;
 use squall_system::{
-    AdminRequest, ConfChange, DiskFault, Nanos, NodeId, NodeSet, RaftEvent, ReadPath, Refusal,
-    RequestId, Role,
+    DiskFault, Nanos, NodeId, NodeSet, RaftEvent, ReadPath, Refusal, RequestId, Role,
 };
 use squall_trace::text::format_time;
 use squall_trace::{Event, EventKind, Histogram, Phase, Violation, check};
@@ -61,6 +60,8 @@ check! {
         NotReady = "not-ready",
         /// a node accepted a request and never responded
         NoAnswer = "no-answer",
+        /// a server's task kept failing on every node after healing; the signature ends in `#` and its name
+        NoTask = "no-task",
         /// a node never finished a graceful stop
         NoExit = "no-exit",
         /// the cluster was stuck until a partially connected node was isolated
@@ -308,8 +309,6 @@ const JOINT: usize = 4;
 #[derive(Debug, Default)]
 pub struct AvailabilityMeter {
     membership: Membership,
-    /// The former members that no request has tried to add again.
-    removed: NodeSet,
     /// The nodes that don't vote, but without which the cluster need not serve its clients.
     required: NodeSet,
     up: NodeSet,
@@ -420,12 +419,7 @@ impl AvailabilityMeter {
                 self.last_event = event.seq;
                 self.set_probing(event.at, !self.is_probing);
             }
-            EventKind::AdminInvoke { id, admin } => {
-                if let AdminRequest::Reconfigure { changes, .. } = &**admin {
-                    let added = changes.iter().filter(|one| !matches!(one, ConfChange::Remove(_)));
-                    added.for_each(|change| self.removed.remove(change.node()));
-                }
-
+            EventKind::AdminInvoke { id, .. } => {
                 let wait = Outage { start: event.at, duration: 0, first_event: event.seq };
                 self.admin_requests.push((*id, wait));
             }
@@ -489,17 +483,9 @@ impl AvailabilityMeter {
         self.end(JOINT, false);
         self.waits[JOINT].pending = u64::from(!membership.outgoing.is_empty());
 
-        let members = |of: Membership| of.possible_voters().union(of.learners);
-        self.removed = self.removed.union(members(self.membership)).difference(members(membership));
         self.membership = membership;
         self.last_event = event.seq;
         self.update_quorum(event.at);
-    }
-
-    /// Returns the nodes whose removal is committed, and which no request has tried to add again.
-    #[must_use]
-    pub fn removed_nodes(&self) -> NodeSet {
-        self.removed
     }
 
     /// Records the nodes that each node, starting with n1, can exchange messages with. A node that

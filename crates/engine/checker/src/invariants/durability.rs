@@ -7,9 +7,9 @@
 //! if it has a snapshot with the expected digest that covers the index.
 //!
 //! A voter that has stored an entry may refuse to start, because a fault has corrupted its disk. It still
-//! counts as holding the entry, provided that some node has a copy. This is safe because the corrupted node
-//! never votes again, so it cannot help to elect a leader that lacks the entry. Once the membership has
-//! changed, any such voter counts, because the change may have removed the voters that have intact copies.
+//! counts as holding the entry. This is safe because the corrupted node never votes again, so it cannot help
+//! to elect a leader that lacks the entry. Once the membership has changed, any such voter counts, because
+//! the change may have removed the voters that have intact copies.
 //!
 //! The disks can't show whether a write that was acknowledged without a log index is durable. If
 //! there is such a write, clients also read every key after a power failure, so that
@@ -23,7 +23,7 @@ use squall_trace::{DiskContents, Violation};
 
 use crate::committed::{Committed, CommittedEntry};
 use crate::configuration::{Configuration, voter_list};
-use crate::membership::MembershipTracker;
+use crate::roster::Roster;
 use crate::state_digests::StateDigests;
 use crate::violation_log::ViolationLog;
 
@@ -103,16 +103,16 @@ impl Durability {
     pub(crate) fn finish(
         &self,
         history: &History,
-        membership: &MembershipTracker,
+        roster: &Roster,
         committed: &Committed,
         states: &StateDigests,
         violations: &mut ViolationLog,
     ) {
-        if !self.can_check(membership, committed, states) {
+        if !self.can_check(roster, committed, states) {
             return;
         }
 
-        let configuration = membership.configuration();
+        let configuration = roster.configuration();
         let mut lost: BTreeMap<(Kind, &Key), (Vec<&Operation>, String)> = BTreeMap::new();
         for operation in &history.operations {
             let Some(index) = acknowledged_at(operation) else { continue };
@@ -138,14 +138,9 @@ impl Durability {
         }
     }
 
-    fn can_check(
-        &self,
-        membership: &MembershipTracker,
-        committed: &Committed,
-        states: &StateDigests,
-    ) -> bool {
+    fn can_check(&self, roster: &Roster, committed: &Committed, states: &StateDigests) -> bool {
         !self.disks.is_empty()
-            && membership.membership().uncertain.is_empty()
+            && roster.quorums().uncertain.is_empty()
             && (committed.last_index() > 0 || !states.is_empty())
     }
 
@@ -190,9 +185,7 @@ impl Durability {
         let corrupted = refused.iter().filter(|node| {
             self.damaged.get(node).is_some_and(|last| *last >= index || !configuration.is_initial())
         });
-        let is_exempt = configuration.is_durable_on(holders.union(corrupted.collect()))
-            && self.disks.keys().any(|&node| self.holds(node, entry, states));
-        if is_exempt {
+        if configuration.is_durable_on(holders.union(corrupted.collect())) {
             return None;
         }
 

@@ -10,13 +10,13 @@
 //! * It has persisted a later term. It can then never vote in this one again.
 //! * It has recovered the vote, or has restarted without reporting what it recovered. It may have
 //!   crashed between the sync and its report.
-//! * It has persisted the term, and no node has ever reported a persisted vote. Some libraries don't
-//!   reveal their votes, and the check is then listed as not tested.
+//! * It has persisted the term, and the system doesn't reveal its votes: it declares no `vote` events,
+//!   and no node has reported a persisted vote. The check is then listed as not tested.
 //!
 //! A sole voter needs nobody's promise, so it may lead before it has saved anything. A system without
 //! storage never restarts its nodes, and is not checked either.
 
-use squall_system::{NodeId, NodeSet, RaftEvent, RaftTerm, Role};
+use squall_system::{NodeId, NodeSet, RaftEvent, RaftEventKind, RaftTerm, Role};
 
 use crate::configuration::voter_list;
 use crate::per_node::PerNode;
@@ -47,7 +47,7 @@ pub(crate) struct ElectionQuorum {
     saved: PerNode<SavedVote>,
     /// The nodes that have restarted, and have not reported their durable term since.
     unknown: NodeSet,
-    /// Whether any node has reported a durable vote.
+    /// Whether the system declares the event `vote`, or any node has reported a durable vote.
     reports_votes: bool,
     /// Whether a node has become leader at a time when its voters were known.
     has_checked: bool,
@@ -84,6 +84,7 @@ impl ElectionQuorum {
             RaftEvent::Role { role: Role::Leader, term, .. }
                 if replica.role != Role::Leader || replica.term != term =>
             {
+                self.reports_votes |= violations.reported.contains(RaftEventKind::Vote);
                 self.has_checked |= replica.configuration.is_some();
                 self.check_election(event, term, replica, violations);
             }

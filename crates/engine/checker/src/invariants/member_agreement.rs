@@ -19,10 +19,9 @@ use squall_system::{NodeId, NodeSet};
 use squall_trace::{AppliedExemption, Exemption, Violation};
 
 use crate::configuration::Configuration;
-use crate::membership::MembershipTracker;
-use crate::membership::requested::Part;
 use crate::per_node::PerNode;
 use crate::replica::Replica;
+use crate::roster::{Part, Roster};
 
 invariant! {
     /// replicas that have applied the whole log have the members that were requested
@@ -120,20 +119,20 @@ impl Statement {
 pub(crate) fn compare_with_requests(
     statement: Statement,
     working: NodeSet,
-    membership: &MembershipTracker,
+    roster: &Roster,
     replicas: &PerNode<Replica>,
 ) -> MemberComparison {
     let mut exempt = NodeSet::EMPTY;
-    for node in unexpected_nodes(statement, membership, replicas).iter() {
+    for node in unexpected_nodes(statement, roster, replicas).iter() {
         let part = Part::of(node, &statement.configuration);
         let is_exempt = match part {
             // Any cluster may drop a member that it has lost, but not one that works.
             Part::Absent => !working.contains(node),
             // One that adds nodes by itself also decides which of them vote.
-            Part::Voter | Part::Learner => membership.has_auto_join(),
+            Part::Voter | Part::Learner => roster.has_auto_join(),
         };
         if !is_exempt {
-            return MemberComparison::Different(Box::new(violation(statement, node, membership)));
+            return MemberComparison::Different(Box::new(violation(statement, node, roster)));
         }
         exempt.insert(node);
     }
@@ -142,8 +141,8 @@ pub(crate) fn compare_with_requests(
     if exempt.is_empty() {
         let is_undone = |node| {
             let matches = |part: Part| (part != Part::Absent) == members.contains(node);
-            membership.requested().confirmed_part(node).is_some_and(|part| !matches(part))
-                && membership.possible_parts(node).into_iter().any(matches)
+            roster.confirmed_part(node).is_some_and(|part| !matches(part))
+                && roster.possible_parts(node).into_iter().any(matches)
         };
         return match NodeSet::first_n(NodeSet::MAX).iter().any(is_undone) {
             true => MemberComparison::Undecided,
@@ -160,18 +159,14 @@ pub(crate) fn compare_with_requests(
 }
 
 /// Returns the nodes whose part in a `statement` can't be the result of the requests.
-fn unexpected_nodes(
-    statement: Statement,
-    membership: &MembershipTracker,
-    replicas: &PerNode<Replica>,
-) -> NodeSet {
+fn unexpected_nodes(statement: Statement, roster: &Roster, replicas: &PerNode<Replica>) -> NodeSet {
     let mut unexpected = NodeSet::EMPTY;
     // The members that stand for a server whose own ID is unknown, and the nodes that may be those servers.
     let mut placeholders = NodeSet::EMPTY;
     let mut nameless = NodeSet::EMPTY;
 
     for node in NodeSet::first_n(NodeSet::MAX).iter() {
-        let possible = membership.possible_parts(node);
+        let possible = roster.possible_parts(node);
         let may_be_member = possible.iter().any(|part| *part != Part::Absent);
         let part = Part::of(node, &statement.configuration);
 
@@ -196,7 +191,7 @@ fn unexpected_nodes(
 }
 
 /// Returns the violation for the unexpected part of `node` in a `statement`.
-fn violation(statement: Statement, node: NodeId, membership: &MembershipTracker) -> Violation {
+fn violation(statement: Statement, node: NodeId, roster: &Roster) -> Violation {
     let configuration = statement.configuration;
     let part = match Part::of(node, &configuration) {
         Part::Absent => "is not a member",
@@ -210,7 +205,7 @@ fn violation(statement: Statement, node: NodeId, membership: &MembershipTracker)
         format!("n{} lists {}", statement.node, configuration.members())
     };
 
-    let (cause, settled_at) = membership.requested().explain(node);
+    let (cause, settled_at) = roster.explain(node);
     let mut evidence = Vec::from_iter(settled_at.map(|seq| (0, seq)));
     evidence.push((statement.node, statement.seq));
 

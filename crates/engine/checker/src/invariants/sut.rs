@@ -9,8 +9,6 @@ use squall_trace::{
 
 use crate::exit::{ExitContext, ExitFacts, Judgment, judge};
 use crate::liveness::Liveness;
-use crate::membership::MembershipTracker;
-use crate::node_states::NodeState;
 use crate::violation_log::ViolationLog;
 
 invariant! {
@@ -88,7 +86,6 @@ pub(crate) struct HaltCheck {
     rejoining: NodeSet,
     /// The nodes that a fault may have asked to stop.
     asked_to_stop: NodeSet,
-    initial_members: NodeSet,
     /// The latest exit of each server since its node started.
     exits: BTreeMap<NodeId, Exit>,
 }
@@ -101,10 +98,6 @@ struct Exit {
 }
 
 impl HaltCheck {
-    pub(crate) fn new(members: NodeSet) -> Self {
-        HaltCheck { initial_members: members, ..HaltCheck::default() }
-    }
-
     /// Records the reasons to halt that an event gives to nodes.
     #[inline(always)]
     pub(crate) fn observe(&mut self, event: &EventKind) {
@@ -154,26 +147,9 @@ impl HaltCheck {
         Violation::new(Liveness::NotReady, message).with_location(summary)
     }
 
-    /// Returns the facts that may justify an exit of `node`, which is in this `state`, and which
-    /// `may_be_removed` by a request.
-    pub(crate) fn context(
-        &self,
-        node: NodeId,
-        tracker: &MembershipTracker,
-        state: NodeState,
-        may_be_removed: bool,
-    ) -> ExitContext {
-        let membership = tracker.membership();
-        let is_tier = tracker.is_in_tier(node);
-        let was_spare = !is_tier && !self.initial_members.contains(node);
-        let is_member = membership.voters.union(membership.learners).contains(node);
-        ExitContext {
-            may_stop: self.asked_to_stop.contains(node),
-            may_leave: !is_tier && may_be_removed || was_spare && !is_member,
-            may_be_joining: was_spare && state == NodeState::Joining,
-            is_exposed_to_damage: state == NodeState::Damaged,
-            ..ExitContext::default()
-        }
+    /// Returns whether a fault may have asked `node` to stop.
+    pub(crate) fn is_asked_to_stop(&self, node: NodeId) -> bool {
+        self.asked_to_stop.contains(node)
     }
 
     /// Reports a halt as a violation, unless it has been exempted or the `context` justifies it.
@@ -215,7 +191,7 @@ impl HaltCheck {
                 return violations.add(found.with_events(&events));
             }
             HaltReason::Stopped => ", although it was not asked to",
-            HaltReason::Removed => ", although its removal was never requested",
+            HaltReason::Removed => ", although its removal was never requested, or was refused",
             HaltReason::DiskFailed => ", although its disk had not failed",
             _ => "",
         };

@@ -401,10 +401,14 @@ impl Specification {
         self.is_disabled_by_contract
     }
 
-    /// Turns off all rules for the rest of the run. Called when an operator overrides the protocol
-    /// by forcing a new membership.
-    pub(crate) fn stop(&mut self) {
+    /// Turns off all rules, because an operator has overridden the protocol by forcing a new membership.
+    pub(crate) fn suspend(&mut self) {
         self.profile.disabled = u64::MAX;
+    }
+
+    /// Turns the rules on again, because the forced voters have formed a cluster that works.
+    pub(crate) fn resume(&mut self) {
+        self.profile = SystemProfile::new(&self.contract);
     }
 
     /// Interprets a sent message, using the conventions that the system's messages have shown so

@@ -300,7 +300,7 @@ fn unreadable_disk_is_distinguished_from_lost_write() {
 }
 
 #[test]
-fn write_may_survive_only_on_a_removed_node_if_a_fault_corrupted_a_voter() {
+fn voter_that_cannot_recover_a_write_only_passes_if_a_fault_has_corrupted_it() {
     let verdict = |what, removed_disk: &[(u64, u64)]| {
         let mut run = committed_run();
         for node in [1, 2] {
@@ -320,52 +320,11 @@ fn write_may_survive_only_on_a_removed_node_if_a_fault_corrupted_a_voter() {
         run.checker.finish(&acknowledged(1), SearchLimits::new(1000))
     };
     assert_eq!(verdict(DiskFault::Misdirect, &[(1, 101)]), Verdict::Pass);
-    for failed in [verdict(DiskFault::Stall, &[(1, 101)]), verdict(DiskFault::Misdirect, &[])] {
-        let Verdict::Fail(found) = failed else { panic!("{failed:?}") };
-        assert_eq!(found[0].signature, "durability/unreadable");
-        assert!(found[0].message.contains("recovered on no voter"), "{}", found[0].message);
-    }
-}
+    assert_eq!(verdict(DiskFault::Misdirect, &[]), Verdict::Pass, "the only copy is damaged");
 
-/// A node that switches configuration only when it applies the configuration entry can commit later
-/// entries with the old quorum.
-#[test]
-fn write_after_a_configuration_entry_may_survive_only_on_a_removed_node() {
-    let mut run = committed_run();
-    for node in [1, 2] {
-        run.append(node, 2, 1).append(node, 3, 1).sync(node, 3);
-    }
-    run.commit(1, 3).conf(1, 2, &[2, 3], &[]);
-    let what = DiskFault::Misdirect;
-    run.event(EventKind::DiskFault {
-        node: 2,
-        fault: FaultId::numbered(1),
-        what,
-        path: "wal".into(),
-        bytes: 0,
-    });
-    let found = DiskContents { refused: Some("damaged".into()), ..DiskContents::default() };
-    run.final_disk(1, &[(1, 101), (1, 201), (1, 301)]).final_disk(3, &[]);
-    run.event(EventKind::DiskContents { node: 2, found: Box::new(found) });
-    assert_eq!(signature(run, 3), None);
-}
-
-/// Every quorum of a joint configuration includes a majority of the outgoing voters, so the new
-/// voters cannot elect a leader that lacks the entry.
-#[test]
-fn write_is_durable_on_the_outgoing_voters_of_a_joint_configuration() {
-    let verdict = |second_disk: &[(u64, u64)]| {
-        let mut run = committed_run();
-        for node in [1, 2] {
-            run.append(node, 2, 1).sync(node, 2);
-        }
-        run.commit(1, 2).conf(1, 2, &[1, 3, 4], &[1, 2, 3]);
-        run.final_disk(1, &[(1, 101), (1, 201)]).final_disk(2, second_disk);
-        run.final_disk(3, &[]).final_disk(4, &[]);
-        signature(run, 1)
-    };
-    assert_eq!(verdict(&[(1, 101), (1, 201)]), None);
-    assert_eq!(verdict(&[]).as_deref(), Some("durability/acked-write-lost"));
+    let Verdict::Fail(found) = verdict(DiskFault::Stall, &[(1, 101)]) else { panic!() };
+    assert_eq!(found[0].signature, "durability/unreadable");
+    assert!(found[0].message.contains("recovered on no voter"), "{}", found[0].message);
 }
 
 #[test]

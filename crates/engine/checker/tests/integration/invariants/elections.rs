@@ -49,9 +49,17 @@ fn persisted_vote_must_be_for_this_leader_or_in_a_later_term() {
 }
 
 #[test]
-fn persisted_terms_suffice_only_if_no_vote_is_ever_reported() {
-    campaign(&[]).persist(1, 2, 0).persist(2, 2, 0).lead(1, 2).assert_ok();
-    campaign(&[]).persist(1, 2, 0).persist(2, 1, 0).lead(1, 2).assert_violation(NOT_DURABLE);
+fn persisted_terms_suffice_only_if_the_system_reveals_no_votes() {
+    let elected = |kinds: RaftEventKinds, peer_term: u64| {
+        let mut run = Run::declaring(kinds);
+        run.conf(1, 0, &[1, 2, 3], &[]).persist(1, 2, 0).persist(2, peer_term, 0).lead(1, 2);
+        run
+    };
+    let votes = RaftEventKinds::of(&[RaftEventKind::Vote]);
+
+    elected(KINDS.difference(votes), 2).assert_ok();
+    elected(KINDS.difference(votes), 1).assert_violation(NOT_DURABLE);
+    elected(KINDS.union(votes), 2).assert_violation(NOT_DURABLE);
 }
 
 #[test]

@@ -1,5 +1,6 @@
 //! Tests for the invariants. Each has a run that violates it and a similar run that doesn't.
 
+mod roster;
 mod run;
 
 mod admin;
@@ -11,7 +12,6 @@ mod event_order;
 mod evidence;
 mod halts;
 mod members;
-mod node_states;
 mod reads;
 mod refusals;
 mod retries;
@@ -368,18 +368,11 @@ fn panics_and_unexpected_halts_are_violations() {
 
 #[test]
 fn halt_needs_an_event_that_supports_its_reason() {
-    use squall_system::{AdminRequest, ConfChange, ConfTransition};
     use squall_trace::{FaultDetail, FaultKind};
 
     let fault = |kind: FaultKind, how: &'static str, node| {
         let detail = Box::new(FaultDetail::for_nodes(how, [node].into_iter().collect()));
         EventKind::FaultStart { fault: FaultId::numbered(1), kind, detail }
-    };
-    let remove = |node| {
-        let changes = vec![ConfChange::Remove(node)];
-        let transition = ConfTransition::Auto;
-        let admin = Box::new(AdminRequest::Reconfigure { changes, transition });
-        EventKind::AdminInvoke { id: squall_history::OpId { client: 0, number: 1 }, admin }
     };
     for (reason, [cause, other]) in [
         (HaltReason::Stopped, [1, 2].map(|node| fault(FaultKind::Crash, "stop", node))),
@@ -387,7 +380,6 @@ fn halt_needs_an_event_that_supports_its_reason() {
             HaltReason::DiskFailed,
             [1, 2].map(|node| AppliedExemption::new(Exemption::DiskErrorExit, [node], "").into()),
         ),
-        (HaltReason::Removed, [1, 2].map(remove)),
     ] {
         let halt = || EventKind::Halt { node: 1, reason, detail: "".into() };
         Run::new().event(cause).event(halt()).assert_ok();

@@ -1,21 +1,14 @@
-//! The state of each node, which says what the node owes.
+//! The damage that each node has met with, and the evidence that it works.
 //!
-//! ```text
-//! joining -> member <-> damaged
-//!    ^         |           |
-//!    |         v           |
-//!    +----- removed <------+
-//! ```
-//!
-//! A member owes everything: it must keep running, remember its term, vote and log, and catch up.
-//! Only the simulator's own requests and faults take a node out of that state, so a node can't earn an
-//! excuse by misbehaving. It becomes a member again as soon as there is evidence that it works.
+//! A node that is joining or damaged has excuses, which end as soon as there is evidence that it works.
+//! Only the simulator's own requests and faults give it new ones, so a node can't earn an excuse by
+//! misbehaving.
 //!
 //! # Evidence
 //!
 //! A node evidently works if it has acknowledged a write by itself, or has replicated
 //! [several](REPLICATED_WRITES) in turn. For example, a server reads a flipped bit at its start,
-//! rebuilds that file, and follows its leader. A few writes later it is a member again, and an exit
+//! rebuilds that file, and follows its leader. A few writes later its excuse has ended, and an exit
 //! fails the run like any other. A joining node has less to prove, because only a member can serve a
 //! client, win an election or receive new entries.
 //!
@@ -32,9 +25,7 @@
 use std::collections::BTreeSet;
 
 use squall_history::OpId;
-use squall_system::{
-    AdminRequest, ConfChange, DiskFault, EffectKind, FilePath, NodeId, NodeSet, RaftEvent, Refusal,
-};
+use squall_system::{DiskFault, EffectKind, FilePath, NodeId, NodeSet, RaftEvent, Refusal};
 use squall_trace::{Event, EventKind, Exemption, Phase, ReplyKind};
 
 use crate::per_node::PerNode;
@@ -48,21 +39,8 @@ pub const REPLICATED_WRITES: u32 = 5;
 /// entry that adds it.
 const JOINING_WRITES: u32 = 2;
 
-/// The standing of a node in its cluster.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum NodeState {
-    /// The node has yet to show that it is part of the cluster. It may exit, and try again.
-    Joining,
-    /// The node has no excuse.
-    Member,
-    /// The node's removal has been requested, and may have happened. It may discard its data.
-    Removed,
-    /// The node may have lost durable data. It need not run, and is released from its promises.
-    Damaged,
-}
-
-/// The facts from other parts of the checker on which the states depend.
-pub(crate) struct Context<'a> {
+/// The facts from other parts of the checker on which the evidence depends.
+pub(crate) struct EvidenceContext<'a> {
     pub(crate) requests: &'a Requests,
     /// The nodes that have become ready since their latest start.
     pub(crate) ready: NodeSet,
@@ -95,15 +73,15 @@ struct Write {
     received_at: u64,
 }
 
-/// Derives each node's [`NodeState`] from a run's events.
+/// Follows which nodes are joining or damaged.
 #[derive(Debug, Default)]
-pub(crate) struct NodeStates {
+pub(super) struct Evidence {
     joining: NodeSet,
     damaged: NodeSet,
-    /// The nodes whose latest membership change is a removal.
-    leaving: NodeSet,
-    /// The nodes whose removal has been requested, and that have not been added again and caught up.
-    former_members: NodeSet,
+    /// The damaged nodes whose exemption has yet to be recorded.
+    unreported_damage: NodeSet,
+    /// The former members that have been added again, and have yet to catch up.
+    returning: NodeSet,
     /// The nodes whose disk has damage that they may read unnoticed.
     unseen_damage: NodeSet,
     /// The nodes that have neither served nor redirected a client since their latest damage.
@@ -126,66 +104,54 @@ pub(crate) struct NodeStates {
     last_write: Write,
 }
 
-impl NodeStates {
-    /// Creates the states of a library's nodes, of which the `members` belong to the cluster at once.
-    pub(crate) fn new(members: NodeSet) -> Self {
+impl Evidence {
+    /// Creates the evidence for a library's nodes, of which the `members` belong to the cluster at once.
+    pub(super) fn new(members: NodeSet) -> Self {
         let joining = NodeSet::first_n(NodeSet::MAX).difference(members);
-        NodeStates { joining, ..NodeStates::default() }
+        Evidence { joining, ..Evidence::default() }
     }
 
-    /// Creates the states of servers, which must all find each other first.
-    pub(crate) fn of_servers() -> Self {
-        NodeStates { sees_bit_rot: true, ..NodeStates::new(NodeSet::EMPTY) }
-    }
-
-    /// Returns the state of `node`. `listed` has the nodes that are known to be in the configuration.
-    pub(crate) fn get(&self, node: NodeId, listed: NodeSet) -> NodeState {
-        if self.damaged.contains(node) {
-            NodeState::Damaged
-        } else if self.leaving.contains(node) && !listed.contains(node) {
-            NodeState::Removed
-        } else if self.joining.contains(node) {
-            NodeState::Joining
-        } else {
-            NodeState::Member
-        }
+    /// Creates the evidence for servers, which must all find each other first.
+    pub(super) fn of_servers() -> Self {
+        Evidence { sees_bit_rot: true, ..Evidence::new(NodeSet::EMPTY) }
     }
 
     #[inline]
-    pub(crate) fn damaged(&self) -> NodeSet {
+    pub(super) fn damaged(&self) -> NodeSet {
         self.damaged
     }
 
     #[inline]
-    pub(crate) fn joining(&self) -> NodeSet {
+    pub(super) fn joining(&self) -> NodeSet {
         self.joining
     }
 
     /// Returns the nodes whose disk has damage that they may read at any time, unnoticed.
-    pub(crate) fn with_unseen_damage(&self) -> NodeSet {
+    pub(super) fn with_unseen_damage(&self) -> NodeSet {
         self.unseen_damage
-    }
-
-    /// Returns whether the removal of `node` has been requested, and it has not been added again and caught up.
-    pub(crate) fn is_former_member(&self, node: NodeId) -> bool {
-        self.former_members.contains(node)
-    }
-
-    /// Returns whether the latest membership change of `node` is its removal.
-    pub(crate) fn is_leaving(&self, node: NodeId) -> bool {
-        self.leaving.contains(node)
     }
 
     /// Returns the former members that have been added again, and have yet to catch up.
     #[inline]
-    pub(crate) fn returning(&self) -> NodeSet {
-        self.former_members.difference(self.leaving)
+    pub(super) fn returning(&self) -> NodeSet {
+        self.returning
     }
 
-    /// Updates the states with the next event. Returns the node that meets with damage in this event,
+    /// Returns whether the damage of `node` is new, which it no longer is afterward.
+    pub(super) fn take_unreported_damage(&mut self, node: NodeId) -> bool {
+        let is_new = self.unreported_damage.contains(node);
+        self.unreported_damage.remove(node);
+        is_new
+    }
+
+    /// Updates the evidence with the next event. Returns the node that meets with damage in this event,
     /// if there is one.
     #[inline(always)]
-    pub(crate) fn observe(&mut self, event: &Event, context: Context<'_>) -> Option<NodeId> {
+    pub(super) fn observe(
+        &mut self,
+        event: &Event,
+        context: EvidenceContext<'_>,
+    ) -> Option<NodeId> {
         let seq = event.seq;
         if let Some(leader) = event.kind.new_leader() {
             self.leader = Some(leader);
@@ -193,8 +159,7 @@ impl NodeStates {
         }
 
         match event.kind {
-            // Requests and faults take a node out of its state as a member.
-            EventKind::AdminInvoke { ref admin, .. } => self.observe_request(seq, admin),
+            // Faults give a node an excuse.
             EventKind::Replace { node } => self.replace(seq, node),
             EventKind::DiskFault { node, what, .. } if self.is_unseen_damage(what) => {
                 self.unseen_damage.insert(node);
@@ -226,7 +191,7 @@ impl NodeStates {
             }
             EventKind::Launch { node, .. } => self.restart_evidence(seq, node),
 
-            // Evidence brings it back.
+            // Evidence ends the excuse.
             EventKind::Invoke { id, ref op } => self.observe_invocation(id, !op.is_read()),
             EventKind::Reply { node, request, result: ReplyKind::Ok, .. } => {
                 self.observe_answer(node);
@@ -267,25 +232,11 @@ impl NodeStates {
         None
     }
 
-    /// Records that an operator has forced the `voters` to be the only members.
-    pub(crate) fn force(&mut self, voters: NodeSet) {
-        self.leaving = NodeSet::first_n(NodeSet::MAX).difference(voters);
-        self.former_members = self.leaving;
-    }
-
-    fn observe_request(&mut self, seq: u64, request: &AdminRequest) {
-        let AdminRequest::Reconfigure { changes, .. } = request else { return };
-        for change in changes {
-            let node = change.node();
-            if matches!(change, ConfChange::Remove(_)) {
-                self.leaving.insert(node);
-                self.former_members.insert(node);
-            } else if self.leaving.contains(node) {
-                self.leaving.remove(node);
-                self.joining.insert(node);
-                self.restart_evidence(seq, node);
-            }
-        }
+    /// Records that the event `seq` asks to add a node that may have been removed.
+    pub(super) fn rejoin(&mut self, seq: u64, node: NodeId) {
+        self.returning.insert(node);
+        self.joining.insert(node);
+        self.restart_evidence(seq, node);
     }
 
     /// Turns `node` into a new one, which has none of the damage of its predecessor.
@@ -293,7 +244,6 @@ impl NodeStates {
         self.damaged.remove(node);
         self.unseen_damage.remove(node);
         self.observe_answer(node);
-        self.leaving.remove(node);
         self.joining.insert(node);
         self.restart_evidence(seq, node);
     }
@@ -303,13 +253,16 @@ impl NodeStates {
     }
 
     fn damage(&mut self, seq: u64, node: NodeId) -> Option<NodeId> {
+        if !self.damaged.contains(node) {
+            self.unreported_damage.insert(node);
+        }
         self.damaged.insert(node);
         self.unanswering.insert(node);
         self.restart_evidence(seq, node);
         Some(node)
     }
 
-    /// Returns whether evidence that `node` works would change its state.
+    /// Returns whether evidence that `node` works would end an excuse.
     #[inline]
     fn is_unproven(&self, node: NodeId) -> bool {
         self.joining.union(self.damaged).union(self.returning()).contains(node)
@@ -407,9 +360,7 @@ impl NodeStates {
             self.recover(node);
 
             // Only now is a node that was added again certain to be past the entry that removed it.
-            if !self.leaving.contains(node) {
-                self.former_members.remove(node);
-            }
+            self.returning.remove(node);
         }
     }
 

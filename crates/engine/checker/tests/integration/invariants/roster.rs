@@ -1,15 +1,34 @@
-//! Tests for the states of the nodes, and for the promises that each state releases a node from.
+//! Tests for the standing of the nodes in the roster, and for the promises that it releases a node from.
 
-use squall_checker::NodeState::{self, Damaged, Joining, Member, Removed};
+use squall_checker::{MemberComparison, Seat};
 use squall_history::OpId;
-use squall_system::{ConfChange, DiskFault, EffectKind, MessageKind, NodeId, Op};
+use squall_system::{
+    ConfChange, DiskFault, EffectKind, HaltReason, MessageKind, NodeId, NodeSet, Op, RaftEvent,
+};
 use squall_trace::{EventKind, Exemption, FaultId, MessageId, Phase, ReplyKind};
 
 use super::run::Run;
 
+/// The most important thing that the roster says about a node.
+#[derive(Debug, PartialEq)]
+enum Standing {
+    Damaged,
+    Removed,
+    Joining,
+    Member,
+}
+
+use Standing::{Damaged, Joining, Member, Removed};
+
 impl Run {
-    fn state(&self, node: NodeId) -> NodeState {
-        self.checker.node_state(node)
+    fn state(&self, node: NodeId) -> Standing {
+        let roster = self.checker.roster();
+        match roster.seat(node) {
+            _ if roster.damaged().contains(node) => Damaged,
+            Seat::Removed => Removed,
+            _ if roster.joining().contains(node) => Joining,
+            _ => Member,
+        }
     }
 
     fn damage(&mut self, node: NodeId, what: DiskFault) -> &mut Self {
@@ -236,4 +255,53 @@ fn node_may_only_exit_as_removed_until_it_has_joined_again() {
     assert!(context.is_returning && !context.may_leave);
 
     assert!(!run.replicate(3, 1..6).checker.exit_context(3).is_returning);
+}
+
+#[test]
+fn exit_as_removed_needs_an_attempt_that_was_not_refused() {
+    let exit = || EventKind::Halt { node: 3, reason: HaltReason::Removed, detail: "".into() };
+    let id = OpId { client: 0, number: 1 };
+    let removing = || {
+        let mut run = Run::new();
+        run.begin_change(1, ConfChange::Remove(3));
+        run
+    };
+
+    let mut confirmed = removing();
+    confirmed.event(exit()).confirm_change(1).assert_ok();
+    assert_eq!(confirmed.exemptions(), []);
+
+    let mut unanswered = removing();
+    unanswered
+        .event(exit())
+        .event(EventKind::AdminFailed { id, error: "timeout".into() })
+        .assert_ok();
+    assert_eq!(unanswered.exemptions(), [Exemption::ChangeInDoubt]);
+
+    let request = id.request_id(1);
+    let refusal = EventKind::Reply { node: 1, request, result: ReplyKind::Refused, error: None };
+    removing().event(refusal).event(exit()).assert_violation("sut/halt#removed");
+}
+
+#[test]
+fn learner_that_the_system_starts_with_needs_no_request() {
+    let is_as_requested = |is_founding: bool| {
+        let conf = |index| RaftEvent::Conf {
+            index: Some(index),
+            voters: NodeSet::first_n(3),
+            outgoing: NodeSet::EMPTY,
+            learners: NodeSet::from_iter([9]),
+        };
+
+        let mut run = servers();
+        if !is_founding {
+            run.begin_change(1, ConfChange::AddVoter(3)).confirm_change(1);
+        }
+        run.event(EventKind::Raft { node: 1, raft_event: conf(0) }).apply(1, 1, 1, 1);
+
+        let nodes = NodeSet::first_n(3);
+        run.checker.compare_with_requests(nodes, 1, nodes) == MemberComparison::Equal
+    };
+    assert!(is_as_requested(true));
+    assert!(!is_as_requested(false));
 }

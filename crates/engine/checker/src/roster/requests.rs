@@ -1,0 +1,422 @@
+//! The members of a cluster according to the operator's requests alone.
+//!
+//! A request leaves its nodes in doubt from its start. A success ends the doubt, and so does the refusal of
+//! every attempt, because the request has then changed nothing.
+//!
+//! An attempt that got no reply may take effect at any time, even after a later request has succeeded.
+//! Suppose that the first attempt to remove n4 is held up in the network, a second one succeeds, and n4 is
+//! then added again. The first may still arrive, so a correct cluster can end up with or without n4.
+
+use squall_history::OpId;
+use squall_system::{AdminRequest, ConfChange, NodeId, NodeSet, Refusal};
+use squall_trace::{Event, EventKind, Phase, ReplyKind, SystemContract};
+
+use super::Seat;
+use crate::configuration::{Configuration, InitialMembers};
+use crate::per_node::PerNode;
+
+/// The part that a node has in a configuration.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Part {
+    Voter,
+    Learner,
+    Absent,
+}
+
+impl Part {
+    pub(crate) fn of(node: NodeId, configuration: &Configuration) -> Part {
+        if configuration.voters.contains(node) {
+            Part::Voter
+        } else if configuration.learners.contains(node) {
+            Part::Learner
+        } else {
+            Part::Absent
+        }
+    }
+
+    fn after(change: ConfChange) -> Part {
+        match change {
+            ConfChange::AddVoter(_) => Part::Voter,
+            ConfChange::AddLearner(_) => Part::Learner,
+            ConfChange::Remove(_) => Part::Absent,
+        }
+    }
+
+    pub(super) fn seat(self) -> Seat {
+        match self {
+            Part::Voter => Seat::Voter,
+            Part::Learner => Seat::Learner,
+            Part::Absent => Seat::Outside,
+        }
+    }
+}
+
+/// A request to change the members.
+#[derive(Debug)]
+struct Request {
+    id: OpId,
+    changes: Vec<ConfChange>,
+    /// The sequence numbers of the events with which the request began and ended.
+    invoked_at: u64,
+    ended_at: Option<u64>,
+    has_succeeded: bool,
+    /// Whether the request has ended with a refusal that makes a repetition pointless.
+    is_rejected: bool,
+    /// Whether the change may have been made, whatever the replies to the open attempts will be.
+    may_have_succeeded: bool,
+    /// The number of attempts that have been sent, have reached a node, and have had a definite reply.
+    /// The network may lose or duplicate one.
+    sent: u32,
+    received: u32,
+    answered: u32,
+    /// The sequence number of the latest reply to an attempt, which may come after the end.
+    answered_at: u64,
+}
+
+impl Request {
+    fn change_of(&self, node: NodeId) -> Option<ConfChange> {
+        self.changes.iter().rev().copied().find(|change| change.node() == node)
+    }
+
+    fn has_open_attempt(&self) -> bool {
+        self.answered < self.sent.max(self.received)
+    }
+
+    /// Returns whether the request has ended without any effect.
+    fn is_void(&self) -> bool {
+        self.ended_at.is_some() && !self.may_have_succeeded && !self.has_open_attempt()
+    }
+
+    /// Returns whether the request can have had no effect since the event `seq`.
+    fn was_over_at(&self, seq: u64) -> bool {
+        !self.has_open_attempt()
+            && self.ended_at.is_some_and(|ended_at| ended_at.max(self.answered_at) < seq)
+    }
+}
+
+/// The conclusions from all requests, which are derived again whenever one of them changes.
+#[derive(Debug, Default)]
+struct Doubts {
+    /// The nodes whose part a request may have changed since it was last settled.
+    nodes: NodeSet,
+    /// Those of the `nodes` that may or may not be voters.
+    uncertain: NodeSet,
+    /// The nodes that an unconfirmed attempt may have removed, or still may.
+    removable: NodeSet,
+    /// The nodes whose removal has been requested, and not refused.
+    removals: NodeSet,
+    /// The settled configuration, without the `uncertain` voters.
+    configuration: Configuration,
+}
+
+/// Derives the members from the requests and their responses.
+#[derive(Debug, Default)]
+pub(super) struct RequestedMembers {
+    /// The initial or forced configuration, to which the requests apply.
+    base: Configuration,
+    /// The sequence number of the event that forced `base`, if one did.
+    forced_at: Option<u64>,
+    requests: Vec<Request>,
+    /// The configuration that the settled requests have led to.
+    settled: Configuration,
+    /// For each node, the sequence number of the event that has last settled its part.
+    settled_at: PerNode<u64>,
+    /// The nodes that were last settled by their removal.
+    removed: NodeSet,
+    doubts: Doubts,
+    is_black_box: bool,
+    auto_join: bool,
+    are_faults_over: bool,
+}
+
+/// The updates.
+impl RequestedMembers {
+    pub(super) fn new(members: InitialMembers) -> Self {
+        let base = members.into();
+        let mut requests = RequestedMembers { base, settled: base, ..Self::default() };
+        requests.update_doubts();
+        requests
+    }
+
+    pub(super) fn adopt(&mut self, contract: &SystemContract) {
+        self.is_black_box = contract.is_black_box;
+        self.auto_join = contract.auto_join;
+    }
+
+    #[inline(always)]
+    pub(super) fn observe(&mut self, event: &Event) {
+        // Client 0 requests the membership changes.
+        let id = match event.kind {
+            EventKind::AdminInvoke { id, ref admin } => return self.begin(event.seq, id, admin),
+            EventKind::Phase { name } => {
+                self.are_faults_over |= name == Phase::FinalReads;
+                return;
+            }
+            EventKind::Attempt { id, .. }
+            | EventKind::Request { id, .. }
+            | EventKind::AdminDone { id }
+            | EventKind::AdminFailed { id, .. } => id,
+            EventKind::Reply { request, .. } => OpId::from_request_id(request),
+            _ => return,
+        };
+        if id.client == 0 {
+            self.advance(id, event);
+        }
+    }
+
+    fn begin(&mut self, seq: u64, id: OpId, request: &AdminRequest) {
+        let AdminRequest::Reconfigure { changes, .. } = request else { return };
+
+        // A node is started before it is added, and may then join without the request.
+        let adds_node = changes.iter().any(|change| Part::after(*change) != Part::Absent);
+        self.requests.push(Request {
+            id,
+            changes: changes.clone(),
+            invoked_at: seq,
+            ended_at: None,
+            has_succeeded: false,
+            is_rejected: false,
+            may_have_succeeded: adds_node && self.auto_join,
+            sent: 0,
+            received: 0,
+            answered: 0,
+            answered_at: 0,
+        });
+        self.update_doubts();
+    }
+
+    /// Updates the request `id` with one of its events.
+    #[cold]
+    fn advance(&mut self, id: OpId, event: &Event) {
+        let Some(request) = self.requests.iter_mut().rfind(|request| request.id == id) else {
+            return;
+        };
+
+        let invalid = Refusal::InvalidChange.name();
+        let mut settled = Vec::new();
+        match &event.kind {
+            EventKind::Attempt { .. } => request.sent += 1,
+            EventKind::Request { .. } => request.received += 1,
+            EventKind::Reply {
+                result: result @ (ReplyKind::Ok | ReplyKind::Refused),
+                error,
+                ..
+            } => {
+                request.answered += 1;
+                request.answered_at = event.seq;
+
+                // For a server, this refusal means that its list lacks the node. That list may be stale.
+                let is_unlisted = self.is_black_box && error.as_deref() == Some(invalid);
+                request.may_have_succeeded |= *result == ReplyKind::Ok || is_unlisted;
+            }
+            EventKind::AdminDone { .. } => {
+                request.ended_at = Some(event.seq);
+                request.has_succeeded = true;
+                request.may_have_succeeded = true;
+                settled.clone_from(&request.changes);
+            }
+            EventKind::AdminFailed { error, .. } => {
+                request.ended_at = Some(event.seq);
+                request.is_rejected = *error == invalid || *error == Refusal::Unsupported.name();
+
+                // A healed cluster that can't repeat a removal in doubt has already made it.
+                if let [removal @ ConfChange::Remove(node)] = request.changes[..]
+                    && self.are_faults_over
+                    && *error == invalid
+                    && self.doubts.removable.contains(node)
+                {
+                    settled.push(removal);
+                }
+            }
+            _ => return,
+        }
+
+        settled.into_iter().for_each(|change| self.settle(event.seq, change));
+        self.update_doubts();
+    }
+
+    /// Records that the event `seq` has shown that a `change` was made.
+    fn settle(&mut self, seq: u64, change: ConfChange) {
+        let node = change.node();
+        self.settled_at[node] = seq;
+
+        let Configuration { index, voters, learners, .. } = &mut self.settled;
+        // The true index is unknown. It only matters that this is not the initial configuration.
+        *index = Some(1).max(*index);
+        voters.remove(node);
+        learners.remove(node);
+        self.removed.remove(node);
+
+        match change {
+            ConfChange::AddVoter(_) => voters.insert(node),
+            ConfChange::AddLearner(_) => learners.insert(node),
+            ConfChange::Remove(_) => self.removed.insert(node),
+        }
+    }
+
+    /// Records that the event `seq` has forced a configuration, which overrides the requests that have
+    /// ended.
+    pub(super) fn force(&mut self, seq: u64, configuration: Configuration) {
+        let all = NodeSet::first_n(NodeSet::MAX);
+        self.base = configuration;
+        self.forced_at = Some(seq);
+        self.requests.retain(|request| request.ended_at.is_none());
+
+        self.settled = configuration;
+        all.iter().for_each(|node| self.settled_at[node] = seq);
+        self.removed = all.difference(configuration.voters);
+        self.update_doubts();
+    }
+
+    fn update_doubts(&mut self) {
+        let mut doubts = Doubts { configuration: self.settled, ..Doubts::default() };
+        for request in self.requests.iter().filter(|request| !request.is_void()) {
+            for change in &request.changes {
+                let node = change.node();
+                let before = Part::of(node, &self.settled);
+                let after = Part::after(*change);
+                let is_unsettled =
+                    request.invoked_at >= self.settled_at[node] && !request.has_succeeded;
+
+                if is_unsettled && after != before {
+                    doubts.nodes.insert(node);
+                    if before == Part::Voter || after == Part::Voter {
+                        doubts.uncertain.insert(node);
+                        doubts.configuration.voters.remove(node);
+                    }
+                }
+
+                if after == Part::Absent {
+                    doubts.removals.insert(node);
+                    if request.has_open_attempt() || is_unsettled && request.may_have_succeeded {
+                        doubts.removable.insert(node);
+                    }
+                }
+            }
+        }
+        self.doubts = doubts;
+    }
+}
+
+/// The conclusions.
+impl RequestedMembers {
+    pub(super) fn seat(&self, node: NodeId) -> Seat {
+        match (Part::of(node, &self.settled), self.doubts.nodes.contains(node)) {
+            (Part::Absent, true) => Seat::MayBeAdded,
+            (Part::Voter | Part::Learner, true) => Seat::InDoubt,
+            (Part::Absent, false) if self.removed.contains(node) => Seat::Removed,
+            (part, false) => part.seat(),
+        }
+    }
+
+    /// Returns the configuration that the requests have led to, without the [uncertain](Self::uncertain)
+    /// voters.
+    #[inline]
+    pub(super) fn configuration(&self) -> &Configuration {
+        &self.doubts.configuration
+    }
+
+    /// Returns the nodes that may or may not be voters.
+    #[inline]
+    pub(super) fn uncertain(&self) -> NodeSet {
+        self.doubts.uncertain
+    }
+
+    /// Returns the nodes whose removal has ever been requested, and not refused.
+    #[inline]
+    pub(super) fn removals(&self) -> NodeSet {
+        self.doubts.removals
+    }
+
+    /// Returns whether an unconfirmed attempt may have removed `node`, or still may.
+    pub(super) fn may_be_removed(&self, node: NodeId) -> bool {
+        self.doubts.removable.contains(node)
+    }
+
+    /// Returns whether a request to remove `node` is in progress.
+    pub(super) fn is_removing(&self, node: NodeId) -> bool {
+        let mut requests = self.requests_for(node);
+        requests.any(|(request, part)| part == Part::Absent && request.ended_at.is_none())
+    }
+
+    /// Returns the part for which the latest request for `node` has asked.
+    pub(super) fn latest_part(&self, node: NodeId) -> Option<Part> {
+        self.requests_for(node).next_back().map(|(_, part)| part)
+    }
+
+    /// Returns the latest change of each node, if the cluster has yet to complete it. That includes a change
+    /// that it has only put off, as with the refusal `overloaded`.
+    pub(super) fn unfinished_changes(&self) -> Vec<ConfChange> {
+        let unfinished = |node| {
+            let mut requests = self.requests.iter().rev();
+            let (request, change) = requests.find_map(|one| Some((one, one.change_of(node)?)))?;
+
+            let is_settled = request.has_succeeded || request.invoked_at < self.settled_at[node];
+            let is_put_off = !is_settled
+                && !request.is_rejected
+                && Part::after(change) != Part::of(node, &self.settled);
+
+            // Some servers allow only one learner.
+            let is_second_learner = matches!(change, ConfChange::AddLearner(_))
+                && !self.doubts.uncertain.contains(node)
+                && !self.settled.learners.is_empty();
+            ((self.doubts.nodes.contains(node) || is_put_off) && !is_second_learner)
+                .then_some(change)
+        };
+        NodeSet::first_n(NodeSet::MAX).iter().filter_map(unfinished).collect()
+    }
+
+    /// Returns the requests that may have an effect on `node`, each with the part for which it asks.
+    fn requests_for(&self, node: NodeId) -> impl DoubleEndedIterator<Item = (&Request, Part)> {
+        let requests = self.requests.iter().filter(|request| !request.is_void());
+        requests.filter_map(move |request| Some((request, Part::after(request.change_of(node)?))))
+    }
+
+    /// Returns the parts that `node` may have in a correct cluster.
+    pub(super) fn possible_parts(&self, node: NodeId) -> Vec<Part> {
+        // The latest success overrides the start, and each request that was over before it began.
+        let latest = self.requests_for(node).rfind(|(request, _)| request.has_succeeded);
+        let mut parts = Vec::new();
+        if latest.is_none() {
+            parts.push(Part::of(node, &self.base));
+        }
+        for (request, part) in self.requests_for(node) {
+            if latest.is_none_or(|(latest, _)| !request.was_over_at(latest.invoked_at)) {
+                parts.push(part);
+            }
+        }
+
+        // Many systems make a node a learner on its way in or out.
+        if parts.contains(&Part::Voter) && parts.contains(&Part::Absent) {
+            parts.push(Part::Learner);
+        }
+        parts
+    }
+
+    /// Returns the part that the latest request for `node` has given it, if that has succeeded.
+    pub(super) fn confirmed_part(&self, node: NodeId) -> Option<Part> {
+        let (request, part) = self.requests_for(node).next_back()?;
+        request.has_succeeded.then_some(part)
+    }
+
+    /// Returns the latest step that has settled the part of `node`, and the sequence number of its event.
+    pub(super) fn explain(&self, node: NodeId) -> (String, Option<u64>) {
+        let latest = self.requests_for(node).rfind(|(request, _)| request.has_succeeded);
+        if let Some((request, part)) = latest {
+            let change = match part {
+                Part::Voter => "make it a voter",
+                Part::Learner => "make it a learner",
+                Part::Absent => "remove it",
+            };
+            return (
+                format!("the request {} to {change} has succeeded", request.id),
+                request.ended_at,
+            );
+        }
+
+        match self.forced_at {
+            Some(seq) => (format!("the members were forced to be {}", self.base.voters), Some(seq)),
+            None => ("nobody has asked for that".to_owned(), None),
+        }
+    }
+}
