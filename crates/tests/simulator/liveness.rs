@@ -665,7 +665,9 @@ fn stop_of_n2(limits: &str, other_faults: &str) -> Scenario {
 
 #[test]
 fn detects_stop_that_hangs_in_a_healed_cluster() {
-    for limits in ["duration = '2s'", "duration = '2s', recover-under-load = true"] {
+    for limits in
+        ["duration = '2s'", "duration = '2s', recover-under-load = true", "duration = '7s'"]
+    {
         let scenario = stop_of_n2(limits, "");
         assert_eq!(verdict(NOTHING, &scenario, 1), Verdict::Pass);
 
@@ -677,7 +679,8 @@ fn detects_stop_that_hangs_in_a_healed_cluster() {
 
 #[test]
 fn slow_stop_is_exempt_while_a_fault_may_hold_it_up() {
-    let during_faults = stop_of_n2("duration = '7s'", "");
+    let partition = "[[fault]]\npartition = { at = '5s', for = '1500ms', shape = 'isolate-n3' }";
+    let during_faults = stop_of_n2("duration = '7s'", partition);
     let after_loss =
         stop_of_n2("duration = '2s'", "[[fault]]\ndestroy = { at = '500ms', target = 'n3' }");
 

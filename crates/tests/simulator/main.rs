@@ -32,6 +32,7 @@ mod resources;
 mod routes;
 mod runs;
 mod scripted;
+mod seats;
 mod settings;
 mod shrink;
 mod swarm;

@@ -18,6 +18,7 @@ mod troubles;
 use std::ops::{Index, IndexMut};
 use std::rc::Rc;
 
+use squall_checker::Seat;
 use squall_environment::{Disk, StreamKey};
 use squall_scenario::CrashMode;
 use squall_system::options::OptionValue;
@@ -133,7 +134,7 @@ impl Cluster {
     /// Returns the nodes that can run, and have all their durable data as far as anyone knows.
     pub(crate) fn intact(&self, world: &World<'_>) -> NodeSet {
         let able = self.ids(|node| node.lifecycle != NodeLifecycle::Halted);
-        able.difference(world.checker().damaged_nodes())
+        able.difference(world.checker().roster().damaged())
     }
 
     /// Returns the leader with the highest term among `nodes`.
@@ -252,8 +253,8 @@ impl Cluster {
         }
     }
 
-    /// Restarts a node that exited after its removal from the cluster, if any running node still
-    /// considers it a member. Otherwise, schedules another check. The cluster may need the removed
+    /// Restarts a node that exited after its removal from the cluster, if the roster or any running
+    /// node still considers it a member. Otherwise, schedules another check. The cluster may need the removed
     /// node's vote or log until all members have learned of the removal.
     pub(crate) fn restart_if_member(
         &mut self,
@@ -266,11 +267,12 @@ impl Cluster {
             return;
         }
 
-        let is_member = self.iter().any(|node| {
+        let has_seat = matches!(world.checker().roster().seat(id), Seat::Voter | Seat::Learner);
+        let is_listed = self.iter().any(|node| {
             let status = self.status(node.id);
             status.voters.union(status.outgoing).union(status.learners).contains(id)
         });
-        if is_member && world.phases.includes(id) {
+        if (has_seat || is_listed) && world.phases.includes(id) {
             let cause = self[id].cause;
             self.start(world, id, cause);
         } else {

@@ -102,11 +102,12 @@ impl<S: System + 'static> Operator<Message> for TypedOperator<S> {
     }
 
     fn run(&mut self, now: Nanos) -> OperatorTurn<Message> {
-        let OperatorTurn { messages, wake_after, setup_error } = self.0.run(now);
+        let OperatorTurn { messages, wake_after, completed_tasks, setup_error } = self.0.run(now);
         let boxed = |(to, message)| (to, TypedMessage::<S>::boxed(message));
         OperatorTurn {
             messages: messages.into_iter().map(boxed).collect(),
             wake_after,
+            completed_tasks,
             setup_error,
         }
     }

@@ -148,7 +148,8 @@ impl Suspect {
         let scenario = &mut derived.scenario;
         scenario.assertions.clear();
         for fault in derived.faults.iter_mut().chain(&mut scenario.faults) {
-            fault.optional = true;
+            // Only a required fault prolongs the fault phase while it waits for a request.
+            fault.optional |= !fault.follows_request();
         }
         scenario.links.iter_mut().for_each(|link| link.optional = true);
         scenario.workload.script.iter_mut().for_each(|op| op.optional = true);

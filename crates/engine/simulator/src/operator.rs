@@ -97,7 +97,11 @@ pub enum Job {
         name: String,
         /// The node that the task concerns.
         node: NodeId,
+        /// The fault that has started the task.
+        fault: FaultId,
     },
+    /// Runs each task whose latest run has failed on these nodes in turn, until it succeeds.
+    RepeatTasks(NodeSet),
     /// Starts the command with which the user examines a replay. On a node, it starts at the next turn.
     Command,
     /// Stalls one of a node's threads, or with `None`, lets it continue at the node's next turn.
@@ -134,6 +138,8 @@ pub struct OperatorTurn<M> {
     pub messages: Vec<(NodeId, M)>,
     /// The time until the operator must run again, in nanoseconds. It must be positive.
     pub wake_after: Nanos,
+    /// The faults whose [task](Job::Task) has succeeded in this turn.
+    pub completed_tasks: Vec<FaultId>,
     /// A mistake in the setup, which ends the run.
     pub setup_error: Option<String>,
 }
@@ -152,6 +158,8 @@ pub enum Obstacle {
     /// The digests differ. There are separate items for the tables and fields that differ, or a
     /// single one if the digests have no tables.
     Diverged(Vec<Difference>),
+    /// The task with this name keeps failing, although it could be repeated in the trial.
+    Task(String, String),
     /// A thread of this node is spinning in this function.
     Spin(NodeId, String),
 }
@@ -186,13 +194,13 @@ impl Reporter {
     }
 
     /// Returns whether the node whose turn it is still counts as
-    /// [joining](squall_checker::NodeState::Joining).
+    /// [joining](squall_checker::Roster::joining).
     #[must_use]
     pub fn is_joining(&self) -> bool {
         self.0.is_joining()
     }
 
-    /// Returns whether the node whose turn it is counts as [damaged](squall_checker::NodeState::Damaged).
+    /// Returns whether the node whose turn it is counts as [damaged](squall_checker::Roster::damaged).
     #[must_use]
     pub fn is_damaged(&self) -> bool {
         self.0.is_damaged()

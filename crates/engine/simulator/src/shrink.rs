@@ -210,8 +210,10 @@ pub fn shrink(
     }
 
     // A probe that is planned for later than the end of the fault phase starts at that end.
-    let limits = &mut search.best.candidate.scenario.limits;
-    limits.probe_at = limits.probe_at.min(limits.duration);
+    let Scenario { limits, faults, .. } = &mut search.best.candidate.scenario;
+    if !faults.iter().any(ScriptedFault::follows_request) {
+        limits.probe_at = limits.probe_at.min(limits.duration);
+    }
 
     Ok(ShrinkResult {
         best: search.best.candidate,

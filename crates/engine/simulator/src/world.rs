@@ -579,6 +579,11 @@ impl<'a> World<'a> {
         self.transport.nodes()
     }
 
+    /// Returns the nodes that a cluster of servers needs to form.
+    pub(crate) fn initial_nodes(&self) -> NodeSet {
+        crate::plan::initial_voters(self.plan).union(self.tier_nodes())
+    }
+
     /// Returns the nodes that belong to a tier.
     pub(crate) fn tier_nodes(&self) -> NodeSet {
         self.scenario().cluster.tier_nodes()
@@ -1021,8 +1026,6 @@ pub(crate) enum ScheduledNodeEvent {
     CrashAgain,
     /// A crash that is timed to interrupt an asynchronous sync is due.
     CrashDue,
-    /// The deadline for a graceful stop expires.
-    StopOverdue,
 }
 
 /// Returns the network address of the client that made a request.

@@ -42,7 +42,7 @@ impl Durability {
     }
 
     /// Returns `true` if faults may destroy the node's durable data. This only limits the faults. The
-    /// node's [state](squall_checker::NodeState) says whether damage excuses it from anything.
+    /// [roster](squall_checker::Roster) says whether damage excuses it from anything.
     pub(crate) fn allows_data_loss(&self) -> bool {
         self.allows_data_loss
     }

@@ -327,7 +327,6 @@ impl SimNode {
                     self.crash(world, armed.how, Some(armed.fault), armed.downtime);
                 }
             }
-            ScheduledNodeEvent::StopOverdue => self.stop_timed_out(world),
         }
     }
 

@@ -6,7 +6,7 @@
 //!
 //! The health check repeats the changes whose outcome is still unknown, without a deadline.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use squall_checker::liveness::Liveness;
 use squall_history::OpId;
@@ -78,7 +78,6 @@ struct AdminOp {
     deadline: Nanos,
     attempt: u32,
     done: bool,
-    has_succeeded: bool,
     /// Whether the run would be inconclusive if the request timed out, and no probe has tested it.
     needs_probe: bool,
     /// The name of the most recent error with which a node rejected the request.
@@ -143,7 +142,6 @@ impl Injector<'_, '_> {
             deadline,
             attempt: 0,
             done: false,
-            has_succeeded: false,
             needs_probe,
             last_refusal: None,
             unrecognized_errors: 0,
@@ -261,7 +259,6 @@ impl Injector<'_, '_> {
     fn end_admin(&mut self, index: usize, error: Option<&'static str>, cause: u64) {
         let op = &mut self.nemesis.admin.operations[index];
         op.done = true;
-        op.has_succeeded = error.is_none();
         let origin = op.origin;
         let promotes = op.promotes;
         let deadline = op.deadline;
@@ -318,65 +315,33 @@ impl Injector<'_, '_> {
         operations.any(|op| matches!(op.admin, AdminRequest::Reconfigure { .. }))
     }
 
-    /// Returns the latest change of each node, if its outcome is unknown. The configurations that a
-    /// system reports show whether a change was completed or undone.
-    fn unconfirmed_changes(&self) -> Vec<ConfChange> {
-        let mut latest = BTreeMap::new();
-        for op in &self.nemesis.admin.operations {
-            if let AdminRequest::Reconfigure { changes, .. } = &op.admin {
-                latest.extend(changes.iter().map(|change| (change.node(), (*change, op))));
-            }
-        }
-
-        let checker = self.world.checker();
-        let membership = checker.membership();
-        latest.retain(|node, (change, op)| match (change, op.origin) {
-            // A healed cluster has declared that the node is not a member.
-            (ConfChange::Remove(_), Origin::HealthCheck(_))
-                if op.last_refusal == Some(Refusal::InvalidChange.name()) =>
-            {
-                false
-            }
-            _ if membership.uncertain.contains(*node) => true,
-            // A learner has no vote to be uncertain about, but only a response shows that a black
-            // box has added it. Some servers allow only one.
-            (ConfChange::AddLearner(_), _) => {
-                self.world.contract().server.is_black_box
-                    && !op.has_succeeded
-                    && membership.learners.is_empty()
-                    && !checker.has_forced_membership()
-            }
-            _ => false,
-        });
-        latest.into_values().map(|(change, _)| change).collect()
-    }
-
-    /// Returns whether the healed cluster must complete the unconfirmed changes. It may decline them
+    /// Returns whether the healed cluster must complete the unfinished changes. It may decline them
     /// while a node that is meant to be a member is lost.
     fn must_accept_changes(&self) -> bool {
         let membership = self.world.checker().membership();
         let able = self.cluster.intact(self.world).intersection(self.world.phases.healed);
 
         let mut staying = membership.voters.union(membership.learners);
-        for change in self.unconfirmed_changes() {
-            if !matches!(change, ConfChange::Remove(_)) {
-                staying.insert(change.node());
+        for change in self.world.checker().roster().unfinished_changes() {
+            match change {
+                ConfChange::Remove(node) => staying.remove(node),
+                ConfChange::AddVoter(node) | ConfChange::AddLearner(node) => staying.insert(node),
             }
         }
-        !membership.voters.is_empty()
+        !membership.voters.intersection(staying).is_empty()
             && membership.is_quorum(able)
             && staying.difference(able).is_empty()
     }
 
     /// Returns whether the healed cluster has yet to confirm a membership change, and must do so.
     pub(crate) fn has_changes_to_repeat(&self) -> bool {
-        !self.unconfirmed_changes().is_empty() && self.must_accept_changes()
+        !self.world.checker().roster().unfinished_changes().is_empty() && self.must_accept_changes()
     }
 
-    /// Repeats the unconfirmed membership changes. Any of them may be blocking the others, so none
+    /// Repeats the unfinished membership changes. Any of them may be blocking the others, so none
     /// waits for its turn.
     pub(crate) fn repeat_changes(&mut self) {
-        let changes = self.unconfirmed_changes();
+        let changes = self.world.checker().roster().unfinished_changes();
         self.cancel_requests();
         for change in changes {
             let steps = members::one_at_a_time(&[change], false).into();
@@ -386,7 +351,7 @@ impl Injector<'_, '_> {
 
     /// Returns whether the healed cluster has no change in doubt, and no reason to decline another.
     pub(crate) fn must_accept_new_member(&self) -> bool {
-        self.unconfirmed_changes().is_empty() && self.must_accept_changes()
+        self.world.checker().roster().unfinished_changes().is_empty() && self.must_accept_changes()
     }
 
     /// Makes the spare `node` a voter, directly or as a learner first. The requests have no deadline.
@@ -401,7 +366,7 @@ impl Injector<'_, '_> {
 
     /// Notes the outcome of the membership changes, now that none is left to repeat.
     pub(crate) fn assess_changes(&mut self) {
-        let changes = self.unconfirmed_changes();
+        let changes = self.world.checker().roster().unfinished_changes();
         let outcome = if !self.has_requested_change() {
             HealthResult::NoChange
         } else if changes.is_empty() {

@@ -101,7 +101,8 @@ fn initial_miss_reason(fault: &Fault) -> Option<MissReason> {
         Fault::ThreadStall(_) => Some(MissReason::NoFileCall),
         Fault::Crash(crash) if crash.point != CrashPoint::Now => Some(MissReason::NoEffect),
         Fault::Crash(_) | Fault::CrashLoop(_) | Fault::Restart(_) | Fault::Destroy(_) => None,
-        Fault::Drift(_) | Fault::Jump(_) | Fault::Task(_) => None,
+        Fault::Task(_) => Some(MissReason::TaskFailed),
+        Fault::Drift(_) | Fault::Jump(_) => None,
     }
 }
 

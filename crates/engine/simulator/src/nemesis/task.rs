@@ -19,10 +19,11 @@ impl Inject for Task {
         let node = pick_one(targets, &mut injection.stream);
         let node = node.ok_or_else(|| injector.miss_reason(self.target))?;
 
+        let fault = injector.world.fault_id(injection.number);
         let Some(operator) = &mut injector.cluster.operator else {
             return Err(MissReason::Unsupported("only a server binary has tasks"));
         };
-        if !operator.assign(Job::Task { name: self.name.clone(), node }) {
+        if !operator.assign(Job::Task { name: self.name.clone(), node, fault }) {
             return Err(MissReason::TaskRunning);
         }
 

@@ -93,8 +93,8 @@ impl Instrumentation {
     #[inline]
     pub(crate) fn begin_turn(&self, node: NodeId, is_fault_phase: bool, checker: &Checker) {
         self.node.store(node, Relaxed);
-        self.is_joining.store(checker.joining_nodes().contains(node), Relaxed);
-        self.is_damaged.store(checker.damaged_nodes().contains(node), Relaxed);
+        self.is_joining.store(checker.roster().joining().contains(node), Relaxed);
+        self.is_damaged.store(checker.roster().damaged().contains(node), Relaxed);
         self.is_fault_phase.store(is_fault_phase, Relaxed);
     }
 

@@ -121,6 +121,8 @@ pub(crate) enum MissReason {
     FirstStart,
     /// An earlier occurrence of the task was still running for the same node.
     TaskRunning,
+    /// The task failed, or had not ended when the run did.
+    TaskFailed,
     /// Another `thread-stall` fault was active on the node.
     ThreadStalled,
     /// The node did not reach the file operation at which a thread was to stall.
@@ -179,6 +181,7 @@ impl MissReason {
             MissReason::NoOperation => "no disk operation was affected".to_owned(),
             MissReason::DamageNotRead => "no process read the damaged bytes".to_owned(),
             MissReason::TaskRunning => "the task was still running for that node".to_owned(),
+            MissReason::TaskFailed => "the task did not succeed".to_owned(),
             MissReason::ThreadStalled => "the node already had a `thread-stall` fault".to_owned(),
             MissReason::NoFunctionEntry => "the node did not reach the function".to_owned(),
             MissReason::NoFileCall => "the node made too few file operations".to_owned(),
@@ -367,8 +370,14 @@ impl MissTracker {
         if let EventKind::Crash { fault: Some(fault), .. }
         | EventKind::DiskFault { fault, .. }
         | EventKind::ThreadStall { fault, .. } = &event.kind
-            && let Some(&number) = self.numbers.get(fault)
         {
+            self.confirm_id(*fault);
+        }
+    }
+
+    /// Like [`confirm`](Self::confirm), for the fault that has this `id` in its events.
+    pub(crate) fn confirm_id(&mut self, id: FaultId) {
+        if let Some(&number) = self.numbers.get(&id) {
             self.confirm(number);
         }
     }
@@ -384,7 +393,13 @@ impl MissTracker {
         for ((number, fault), progress) in (1..).zip(&plan.faults).zip(self.faults) {
             let weakened = effective_plan.weakening_reason(number).map(MissReason::Weakened);
             let reason = progress.miss_reason(is_complete).or(weakened);
-            let missed = reason.map(|reason| missed_fault(fault, reason));
+            let mut missed = reason.map(|reason| missed_fault(fault, reason));
+
+            // An early probe cuts a script short, whose steps must stay required to prolong the fault phase.
+            if let Some(missed) = &mut missed {
+                missed.optional |=
+                    fault.follows_request() && plan.scenario.limits.early_probe().is_some();
+            }
 
             // A fault that was skipped, or that might still have taken effect, says nothing about
             // its kind.
@@ -422,7 +437,7 @@ fn missed_fault(fault: &ScriptedFault, reason: MissReason) -> MissedFault {
         kind: fault.fault.kind(),
         at: fault.at,
         optional: fault.optional,
-        partial: matches!(reason, MissReason::Weakened(_) | MissReason::NotEnded),
+        partial: matches!(reason, MissReason::Weakened(_) | MissReason::NotEnded | MissReason::TaskFailed),
         unsupported: matches!(reason, MissReason::Weakened(_) | MissReason::Unsupported(_)),
         reason: match (&fault.fault, reason) {
             (Fault::Links(_), MissReason::NoMessage) => {

@@ -72,7 +72,7 @@ pub(super) fn missing_recovery(
 
 /// Returns a violation unless a cluster that has started as one node has added all of its other `nodes`.
 pub(super) fn unjoined(checker: &Checker, nodes: NodeSet) -> Option<Violation> {
-    let id = checker.unlisted_voters().intersection(nodes).iter().next()?;
+    let id = checker.roster().unlisted_voters().intersection(nodes).iter().next()?;
     let message = format!("n{id} is one of the initial voters, but has never become a member");
     Some(stall(Liveness::NotConverged, message, [id]))
 }

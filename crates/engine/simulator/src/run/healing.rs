@@ -9,8 +9,8 @@
 //! An operator switches a node off for good once its removal has succeeded. If a scenario does that,
 //! the probe restarts the node only as a last resort, and fails the run if that ends the stall.
 
-use squall_checker::Membership;
 use squall_checker::liveness::{Liveness, largest_connected_set};
+use squall_checker::{Membership, Seat};
 use squall_environment::StreamKey;
 use squall_environment::partition::{self, DirectedLink};
 use squall_scenario::HealScope;
@@ -181,7 +181,8 @@ impl Simulator<'_> {
     /// configuration, and of the possibly different configuration of each of its nodes. Also adds
     /// the intact nodes of the tiers, all of which the cluster may need.
     pub(super) fn completed_to_quorum(&self, mut nodes: NodeSet) -> NodeSet {
-        let intact = self.eligible_nodes().difference(self.healing.retired);
+        let excluded = self.unestablished_nodes().union(self.healing.retired);
+        let intact = self.intact_nodes().difference(excluded);
         nodes = nodes.union(self.world.tier_nodes().intersection(intact));
         let node_views = nodes.iter().map(|id| {
             let NodeStatus { voters, outgoing, .. } = self.cluster.status(id);
@@ -214,19 +215,9 @@ impl Simulator<'_> {
             return false;
         }
 
-        let eligible = self.eligible_nodes();
+        let eligible = self.intact_nodes().difference(self.unestablished_nodes());
         self.world.checker().membership().is_quorum(eligible)
             && self.world.tier_nodes().difference(eligible).is_empty()
-    }
-
-    /// Returns the nodes that count toward a quorum if they are running.
-    fn eligible_nodes(&self) -> NodeSet {
-        self.intact_nodes().difference(self.unestablished_nodes())
-    }
-
-    pub(super) fn members(&self) -> NodeSet {
-        let membership = self.world.checker().membership();
-        membership.possible_voters().union(membership.learners).union(self.world.tier_nodes())
     }
 
     /// Returns a large set of nodes that are free of faults and have healthy links to each other.
@@ -310,12 +301,18 @@ impl Simulator<'_> {
     }
 
     /// Returns the removed nodes that stay down for longer than a cluster may be stuck.
-    pub(super) fn retired_nodes(&mut self) -> NodeSet {
+    pub(super) fn retired_nodes(&self) -> NodeSet {
         let patience = ideal::default_patience(self.longest_election_timeout());
         let horizon = self.world.now().saturating_add(patience);
-        let is_off =
-            |node: &SimNode| node.lifecycle == NodeLifecycle::Down && node.down_until > horizon;
-        self.cluster.ids(is_off).intersection(self.world.availability_mut().removed_nodes())
+        self.cluster.ids(|node| self.is_down_after_removal(node) && node.down_until > horizon)
+    }
+
+    /// Returns whether a fault has taken `node` down, and its removal is committed.
+    pub(super) fn is_down_after_removal(&self, node: &SimNode) -> bool {
+        let roster = self.world.checker().roster();
+        node.lifecycle == NodeLifecycle::Down
+            && roster.seat(node.id) == Seat::Removed
+            && !roster.members().contains(node.id)
     }
 
     /// Restarts the retired nodes that a healed node still counts as voters, and waits again.
@@ -385,7 +382,12 @@ impl Simulator<'_> {
     /// system doesn't promise to tolerate their elections. Nodes that were evicted before are
     /// omitted.
     fn disruptive_former_members(&self) -> NodeSet {
-        let current = self.members().union(self.world.checker().unlisted_voters());
+        let current = self
+            .world
+            .checker()
+            .roster()
+            .members()
+            .union(self.world.checker().roster().unlisted_voters());
         let removed = self.world.phases.healed.difference(current.union(self.healing.evicted));
         let is_disruptive = |&id: &NodeId| {
             let status = self.cluster.status(id);

@@ -4,8 +4,8 @@
 //! The best evidence is the configurations that the nodes report as Raft events. A server without them may
 //! still answer a request for the list of its members.
 
-use squall_checker::MemberComparison;
 use squall_checker::liveness::LivenessNote;
+use squall_checker::{Duty, MemberComparison};
 use squall_system::NodeSet;
 use squall_trace::{CheckId, Violation};
 
@@ -68,7 +68,7 @@ impl Simulator<'_> {
         if !missing.is_empty() {
             self.world.availability_mut().note(LivenessNote::MembersNotCompared(missing));
         }
-        agreement.compared = self.intact_members().difference(missing);
+        agreement.compared = self.owing(Duty::AgreeOnMembers).difference(missing);
         Ok(())
     }
 
@@ -91,11 +91,12 @@ impl Simulator<'_> {
         // Wait for a first list. A server owes none, because the request is only a means to change the
         // members.
         let since = self.world.events();
-        let compare =
-            |run: &Self| run.world.checker().compare_listed_members(since, run.working_nodes());
+        let compare = |run: &Self| {
+            run.world.checker().compare_listed_members(since, run.owing(Duty::KeepRunning))
+        };
         let mut questions = 0;
         while compare(self) == MemberComparison::Impossible {
-            if questions == QUESTIONS_PER_VOTER * self.required_voters().len()
+            if questions == QUESTIONS_PER_VOTER * self.owing(Duty::AgreeOnMembers).len()
                 || !self.ask_for_members(questions)
             {
                 self.skip(step, "no node has listed its `members`");
@@ -126,7 +127,7 @@ impl Simulator<'_> {
     /// Sends the question with this `number` to the leader, or if that is unknown, to each voter in turn.
     /// Returns `false` if there is no request for that.
     fn ask_for_members(&mut self, number: usize) -> bool {
-        let voters = self.required_voters();
+        let voters = self.owing(Duty::AgreeOnMembers).intersection(self.owing(Duty::BeReady));
         let in_turn = voters.iter().nth(number % voters.len().max(1));
         match (self.cluster.leader_of(voters).or(in_turn), &mut self.cluster.operator) {
             (Some(node), Some(operator)) => operator.assign(Job::ListMembers(node)),
@@ -161,28 +162,21 @@ impl Simulator<'_> {
     /// Compares the replicas' configurations with each other, and if they agree, with the requests.
     fn compare_configurations(&self, index: u64) -> MemberComparison {
         let checker = self.world.checker();
-        match checker.compare_members(self.intact_members(), index) {
+        let members = self.owing(Duty::AgreeOnMembers);
+
+        // If the cluster has dropped a node without cause, that may have been isolated as a former member.
+        let evicted = self.healing.evicted.intersection(self.intact_nodes());
+        let staying = self.owing(Duty::KeepRunning).union(evicted);
+
+        match checker.compare_members(members, index) {
             disagreement @ MemberComparison::Different(_) => disagreement,
-            _ => checker.compare_with_requests(self.intact_members(), index, self.working_nodes()),
+            _ => checker.compare_with_requests(members, index, staying),
         }
-    }
-
-    /// Returns the nodes that no fault keeps from being members. If the cluster has dropped one of them,
-    /// that node may have exited, or have been isolated as a former member.
-    fn working_nodes(&self) -> NodeSet {
-        self.intact_nodes().intersection(self.world.phases.healed.union(self.healing.evicted))
-    }
-
-    /// Returns the healed nodes that are certain to be members, and have all their data.
-    fn intact_members(&self) -> NodeSet {
-        let members = self.members().difference(self.world.checker().membership().uncertain);
-        let intact = self.intact_nodes().intersection(self.world.phases.healed);
-        members.intersection(intact).difference(self.world.tier_nodes())
     }
 
     /// Returns the members whose configuration at `index` is unknown, for example because they are behind.
     fn uncomparable_members(&self, index: u64) -> NodeSet {
-        let members = self.intact_members();
+        let members = self.owing(Duty::AgreeOnMembers);
         members.difference(self.world.checker().comparable_members(members, index))
     }
 }

@@ -20,7 +20,6 @@ use crate::erased::Message;
 use crate::operator::ThreadPanic;
 use crate::plan::{FaultNumber, UNPLANNED};
 use crate::protocol::{self, ProtocolError};
-use crate::world::phase::Phase;
 use crate::world::{ScheduledEvent, ScheduledNodeEvent, World};
 
 /// How often to check whether a node that was removed from the cluster needs to be restarted.
@@ -259,7 +258,6 @@ impl SimNode {
     fn request_stop(&mut self, world: &mut World<'_>, stopping: Stopping, cause: u64) {
         assert!(self.is_up(), "n{} is not up", self.id);
         if self.crashes.begin_stop(stopping) {
-            self.schedule(world, STOP_TIMEOUT, ScheduledNodeEvent::StopOverdue);
             self.handle_input(world, Input::Stop, cause);
         }
     }
@@ -267,14 +265,6 @@ impl SimNode {
     /// Returns the graceful stop in progress, if it has lasted for [`STOP_TIMEOUT`] at the time `now`.
     pub(crate) fn overdue_stop(&self, now: Nanos) -> Option<Stopping> {
         self.crashes.stopping().filter(|stopping| now - stopping.requested_at >= STOP_TIMEOUT)
-    }
-
-    /// Handles the timeout of a graceful stop. Once the faults are healed, the recovery decides whether
-    /// the node still has a reason to be slow.
-    pub(super) fn stop_timed_out(&mut self, world: &mut World<'_>) {
-        if !world.phases.phase().has_reached(Phase::Recovery) {
-            self.kill_if_stopping(world);
-        }
     }
 
     /// Kills the node if its graceful stop is still in progress, and records the exemption.

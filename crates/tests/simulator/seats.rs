@@ -1,0 +1,114 @@
+//! The table of bugs and contexts on a library's route, with one context for each way to a seat.
+//!
+//! The victim is n3 of the built-in node. Its bug strikes at [`ONSET`], after the context has given it a
+//! history. The full table, which runs servers, is in the tests of `squall-cli`.
+
+use squall_bugs::{EffectFilter, Effects, InjectionPoint, NodeInput};
+use squall_node::RaftNode;
+use squall_system::options::SECOND;
+use squall_system::{Halt, HaltReason, Input, Nanos, System};
+
+/// The time at which a bug strikes.
+const ONSET: Nanos = 2 * SECOND;
+
+/// Each context has a name, the keys of its scenario, and the results of the bugs `ClaimsRemoval` and
+/// `GoesDeaf`. A result is the start of a signature, or `pass` and the exemptions.
+const CONTEXTS: [(&str, &str, [&str; 2]); 6] = [
+    ("voter", "cluster.nodes = 3", ["sut/halt#removed", "liveness/"]),
+    ("learner", "cluster = { nodes = 2, learners = 1 }", ["sut/halt#removed", "liveness/"]),
+    (
+        "added",
+        "cluster = { nodes = 2, spares = 1 }
+         fault = [{ reconfigure = { at = '600ms', for = '1s', add = ['n3'] } }]",
+        ["sut/halt#removed", "liveness/"],
+    ),
+    (
+        "removed",
+        "cluster.nodes = 3
+         fault = [{ reconfigure = { at = '600ms', for = '1s', remove = ['n3'] } }]",
+        ["pass", "pass"],
+    ),
+    (
+        "its removal was refused",
+        "cluster.nodes = 3
+         fault = [{ reconfigure = { at = '600ms', remove = ['n1', 'n2', 'n3'] }, optional = true }]",
+        ["sut/halt#removed", "liveness/"],
+    ),
+    (
+        "its removal timed out",
+        "cluster.nodes = 3
+         fault = [
+           { pause = { at = '600ms', for = '300ms', target = 'all' } },
+           { reconfigure = { at = '650ms', for = '100ms', remove = ['n3'] }, optional = true },
+           { crash = { at = '800ms', for = '200ms', target = 'all' } },
+         ]",
+        ["pass change-in-doubt", "liveness/"],
+    ),
+];
+
+/// Makes n3 exit at the onset, as if it had been removed.
+#[derive(Default)]
+struct ClaimsRemoval {
+    has_run_before_onset: bool,
+}
+
+impl EffectFilter for ClaimsRemoval {
+    fn flush(&mut self, node: &mut RaftNode, now: Nanos, effects: &Effects) {
+        node.flush(now, effects);
+        self.has_run_before_onset |= now < ONSET;
+        if node.id() == 3 && self.has_run_before_onset && now >= ONSET {
+            effects.halt(Halt { reason: HaltReason::Removed, detail: "planted".to_owned() });
+        }
+    }
+}
+
+/// Makes n3 ignore its peers from the onset on.
+struct GoesDeaf;
+
+impl EffectFilter for GoesDeaf {
+    fn handle(&mut self, node: &mut RaftNode, now: Nanos, input: NodeInput, effects: &Effects) {
+        if node.id() != 3 || now < ONSET || !matches!(input, Input::Message { .. }) {
+            node.handle(now, input, effects);
+        }
+    }
+}
+
+/// Runs a cell, and returns its result.
+fn result_of(context: &str, bug: InjectionPoint) -> String {
+    let text = format!(
+        "about = 'a cell'\nnode.check-spec = false\nworkload.pace.closed.think = '50ms'\n\
+         limits = {{ duration = '3s', probe = 0, recovery-deadline = '3s' }}\n{context}"
+    );
+    let scenario = squall_scenario::parse_scenario("cell.toml", &text, &[])
+        .unwrap_or_else(|problems| panic!("{}", problems.render(false)));
+    let plan = squall_simulator::build_plan(&scenario, 1);
+    let report = squall_bugs::run_with_injection(bug, &plan, &mut |_| {});
+
+    match report.verdict.violations().first() {
+        Some(violation) => violation.signature.to_string(),
+        None => [vec![report.verdict.name()], crate::exemptions(&report)].concat().join(" "),
+    }
+}
+
+#[test]
+fn correct_node_passes_in_every_context_without_an_exemption() {
+    for (name, context, _) in CONTEXTS {
+        assert_eq!(result_of(context, InjectionPoint::Options(|_| {})), "pass", "{name}");
+    }
+}
+
+#[test]
+fn no_context_hides_a_bug_in_silence() {
+    let bugs = [
+        InjectionPoint::Filter(|| Box::new(ClaimsRemoval::default())),
+        InjectionPoint::Filter(|| Box::new(GoesDeaf)),
+    ];
+    for (name, context, results) in CONTEXTS {
+        for (bug, expected) in bugs.into_iter().zip(results) {
+            let result = result_of(context, bug);
+            let is_right =
+                result == expected || expected.ends_with('/') && result.starts_with(expected);
+            assert!(is_right, "{name}: expected {expected}, found {result}");
+        }
+    }
+}
