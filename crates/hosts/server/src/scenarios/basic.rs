@@ -29,6 +29,13 @@ const SLOW_SYNC: Nanos = 40 * MILLISECOND;
 /// The time for which the client keeps writing after the tasks, in multiples of the timescale.
 const TIME_AFTER_TASKS: u64 = 15;
 
+/// The time for which a node is cut off so that it falls behind, in multiples of the timescale. The others
+/// may have to elect a leader first.
+const TIME_TO_FALL_BEHIND: u64 = 10;
+
+/// The number of writes after which a node that has missed them is likely to need a snapshot.
+const WRITES_PER_SNAPSHOT: u64 = 30;
+
 squall_system::named! {
     /// A basic test of a server. The variants go from easy to hard.
     pub enum BasicTest {
@@ -82,7 +89,9 @@ impl BasicTest {
     pub fn about(self) -> &'static str {
         match self {
             Self::LeaderCrash => "The leader is killed, and another node must take over.",
-            Self::Partition => "The leader is cut off from its peers for a while.",
+            Self::Partition => {
+                "The leader is cut off for a while, and misses a deletion and many writes."
+            }
             Self::GracefulStop => "The leader stops gracefully, and starts again.",
             Self::PowerFailure => {
                 "Syncs are slow. All nodes lose power, and every write that wasn't synced."
@@ -92,14 +101,18 @@ impl BasicTest {
             Self::OneVoter => {
                 "A cluster of one restarts. If it can, it grows to three, and shrinks to two."
             }
-            Self::FiveVoters => "A cluster of five loses two nodes for good.",
+            Self::FiveVoters => "A cluster of five loses two nodes for good, and elects a leader.",
             Self::Settings => "Each setting has its Nth alternative, from 2 on.",
-            Self::Tasks => "Each task runs on every node, and a follower restarts from a snapshot.",
+            Self::Tasks => {
+                "Each task runs on every node, and again during a snapshot. Nodes restart from theirs."
+            }
             Self::AddNode => "A fourth voter joins the idle cluster, and must catch up.",
             Self::RemoveNode => {
-                "A follower is removed. If possible, a newcomer then stands in for a lost node."
+                "A follower is removed. If possible, a newcomer then has to take over."
             }
-            Self::PromoteLearner => "A learner joins the idle cluster, and becomes a voter.",
+            Self::PromoteLearner => {
+                "A learner becomes a voter. If possible, it then has to take over."
+            }
             Self::ReplaceNode => "n2 loses its disk, and is replaced.",
             Self::RecoverQuorum => "The cluster is rebuilt from n1 alone.",
             Self::Upgrade => "The nodes move from the previous release, one at a time.",
@@ -123,6 +136,8 @@ struct Test {
     nodes: Option<u64>,
     /// The time that the faults take, or `None` if the cluster only has to start.
     duration: Option<Nanos>,
+    /// Whether the `keys` have a script of operations, instead of the usual workload.
+    is_scripted: bool,
     /// The faults and any other keys, in TOML.
     keys: String,
     /// The hints for a failure, of which the first that applies is shown.
@@ -199,10 +214,8 @@ impl Server {
         let timescale = self.calibration.timescale;
         let nodes = test.nodes.unwrap_or(self.description.usual_nodes());
         let tiers = self.description.tier_counts();
-        // The effects of the tasks only get into a snapshot if dozens of entries follow.
-        let think =
-            format_duration(if kind == BasicTest::Tasks { timescale / 4 } else { timescale });
         let timeout = format_duration(2 * timescale);
+        let workload = self.workload_keys(kind, test);
         let keys = &test.keys;
 
         // A setting may choose the Raft group that reports events, whose recovery no other test sees.
@@ -225,24 +238,41 @@ impl Server {
              allow.data-loss = 1
              disk.survive = {survive}
              disk.tear = 0
-             workload.keys = 2
              workload.sessions = false
              workload.external = false
-             workload.pace.closed.think = '{think}'
-             workload.mix = {{ get = 1, put = 3 }}
              workload.attempt-timeout = '{timeout}'
-             workload.op-timeout = '{timeout}'
+             {workload}
              {keys}",
             // A missing sync should fail one test, and not all of them.
             survive = u8::from(kind != BasicTest::PowerFailure),
         )
     }
 
+    /// Returns the keys that say what the client of a test does.
+    fn workload_keys(&self, kind: BasicTest, test: &Test) -> String {
+        let timescale = self.calibration.timescale;
+
+        // A script relies on each of its operations, so the client retries them until there is a leader.
+        if test.is_scripted {
+            let patience = self.calibration.time_to_form() + TIME_TO_FALL_BEHIND * timescale;
+            return format!("workload.op-timeout = '{}'", format_duration(patience));
+        }
+
+        // The effects of the tasks only get into a snapshot if dozens of entries follow.
+        let think =
+            format_duration(if kind == BasicTest::Tasks { timescale / 4 } else { timescale });
+        let timeout = format_duration(2 * timescale);
+        format!(
+            "workload.keys = 2
+             workload.pace.closed.think = '{think}'
+             workload.mix = {{ get = 1, put = 3 }}
+             workload.op-timeout = '{timeout}'"
+        )
+    }
+
     /// Returns a fault that starts this many `timeouts` after the cluster has formed.
     fn fault(&self, timeouts: u64, kind: &str, keys: &str) -> String {
-        let after = format_duration(timeouts * self.calibration.timescale);
-        let when = format!("{{ event = 'k:cluster.formed', after = '{after}' }}");
-        format!("[[fault]]\n{kind} = {{ when = {when}, {keys} }}\n")
+        fault_after("k:cluster.formed", timeouts * self.calibration.timescale, kind, keys)
     }
 
     /// Returns a test, or `None` if it doesn't apply to this server.
@@ -251,8 +281,11 @@ impl Server {
         let restarts = !description.is_volatile;
         let is_cluster = !description.is_single_node;
         // A workload is written for the usual cluster, and may wait for each of its nodes.
-        let may_lose_node = is_cluster && !description.needs_workload();
+        let spares_node = description.max_unavailable != Some(0);
+        let may_lose_node = is_cluster && spares_node && !description.needs_workload();
         let changes_members = description.can_change_members();
+        let rotates = changes_members && spares_node && !description.may_undo_removals_unseen();
+        let has_learners = description.capabilities().learners;
         let outage = 4 * self.calibration.timescale;
 
         match kind {
@@ -260,6 +293,11 @@ impl Server {
             BasicTest::LeaderCrash if may_lose_node => Some(self.loss_test(&["leader"])),
             BasicTest::LeaderCrash => restarts
                 .then(|| self.fault_test(outage, "crash", "target = 'leader', how = 'kill'")),
+            BasicTest::Partition
+                if is_cluster && description.has_clients() && description.capabilities().delete =>
+            {
+                Some(self.lag_test())
+            }
             BasicTest::Partition => {
                 is_cluster.then(|| self.fault_test(outage, "partition", "shape = 'isolate-leader'"))
             }
@@ -277,12 +315,12 @@ impl Server {
                 (restarts && description.tasks_change_observed_state()).then(|| self.task_test())
             }
             BasicTest::AddNode => changes_members.then(|| self.addition_test()),
-            BasicTest::RemoveNode if changes_members && !description.may_undo_removals_unseen() => {
-                Some(self.rotation_test())
-            }
+            BasicTest::RemoveNode if rotates => Some(self.rotation_test(false)),
             BasicTest::RemoveNode => changes_members.then(|| self.removal_test()),
-            BasicTest::PromoteLearner => (changes_members && description.capabilities().learners)
-                .then(|| self.promotion_test()),
+            BasicTest::PromoteLearner if rotates && has_learners => Some(self.rotation_test(true)),
+            BasicTest::PromoteLearner => {
+                (changes_members && has_learners).then(|| self.promotion_test())
+            }
             BasicTest::ReplaceNode => description.replace.map(|_| self.replacement_test()),
             BasicTest::RecoverQuorum => {
                 description.start.recover.is_some().then(|| self.recovery_test())
@@ -304,6 +342,32 @@ impl Server {
         Test::lasting(self.calibration.timescale, losses.collect())
     }
 
+    /// Returns a test in which the leader is cut off, and misses a deletion and enough writes to need a
+    /// snapshot. A node that merges a snapshot into its state then keeps the deleted key.
+    fn lag_test(&self) -> Test {
+        let timescale = self.calibration.timescale;
+        let operation = |keys: &str| format!("[[op]]\nclient = 1\noptional = true\n{keys}\n");
+        let put = |key: &str, value: u64| format!("put = {{ key = '{key}', value = '1.{value}' }}");
+
+        // The cluster has formed once an operation has succeeded.
+        let mut keys = self.frequent_snapshots();
+        keys += &operation("at = '0s'\nget = { key = 'old' }");
+        keys += &operation(&format!("when = 'k:cluster.formed'\n{}", put("old", 1)));
+
+        // The first attempts may go to the old leader, and time out.
+        let length = format_duration(TIME_TO_FALL_BEHIND * timescale);
+        keys += &self.fault(2, "partition", &format!("for = '{length}', shape = 'isolate-leader'"));
+        keys += &operation("when = 'k:fault.start'\ndelete = { key = 'old' }");
+        for _ in 1..self.description.usual_nodes() {
+            keys += &operation("at = '0s'\ndelete = { key = 'old' }");
+        }
+        for number in 0..WRITES_PER_SNAPSHOT {
+            keys += &operation(&format!("at = '0s'\n{}", put("new", number + 2)));
+        }
+
+        Test { is_scripted: true, ..Test::lasting(TIME_TO_FALL_BEHIND * timescale, keys) }
+    }
+
     fn large_values_test(&self) -> Option<Test> {
         let bytes = self.description.large_value_bytes();
         if !self.description.has_clients() || bytes <= USUAL_VALUE_BYTES {
@@ -323,9 +387,15 @@ impl Server {
 
     fn five_voters_test(&self) -> Test {
         // If a server limits the number of voters, the first nodes are among them.
-        Test { nodes: Some(5), ..self.loss_test(&["n1", "n2"]) }
-            .with_hint(Hint::ClusterSize)
-            .with_hint(Hint::QuorumOfFive)
+        let mut test = self.loss_test(&["n1", "n2"]);
+
+        // The other three must hold an election, even if one of them is the leader.
+        if !self.description.is_volatile {
+            let kill = self.fault(1, "crash", "for = '1ms', target = 'leader', how = 'kill'");
+            test.keys = kill + "optional = true\n" + &test.keys;
+        }
+
+        Test { nodes: Some(5), ..test }.with_hint(Hint::ClusterSize).with_hint(Hint::QuorumOfFive)
     }
 
     /// Returns the keys that make a sync outlast several round trips.
@@ -392,33 +462,61 @@ impl Server {
         Test::joining("voter", 1).with_hint(Hint::Request("[add]")).starting(self.spare(), "`join`")
     }
 
-    /// Returns a test in which the cluster only has a quorum if both an addition and a removal have
-    /// had an effect.
+    /// Returns a test in which the cluster only recovers if both an addition and a removal have had an
+    /// effect. The newcomer may be added `as_learner` first.
     ///
-    /// For example, n4 is added to three voters, and n3 is removed. Then n3 and the leader n1 are lost.
-    /// n2 and n4 are a majority of the new voters, but not of any other configuration in the run.
-    fn rotation_test(&self) -> Test {
+    /// For example, n4 is added to three voters, and n1 is removed. n3 is then cut off while n2 and n4 accept
+    /// writes, and n2 is lost. n3 and n4 are a majority of the new voters, but not of any other configuration
+    /// in the run. And only n4 has those writes, so it must be able to win an election.
+    fn rotation_test(&self, as_learner: bool) -> Test {
         let spare = self.spare();
-        let mut keys = format!("cluster.spares = 1\n{}", successful_changes(2));
-        keys += &self.fault(1, "reconfigure", &format!("for = '60m', add = ['n{spare}']"));
+        let timescale = self.calibration.timescale;
+        let addition = format!("for = '60m', add = ['n{spare}']");
+        let additions = if as_learner { 2 } else { 1 };
+        let mut keys = format!("cluster.spares = 1\n{}", successful_changes(additions + 1));
+
+        if as_learner {
+            let start_time = self.calibration.time_to_form();
+            keys += &self.fault(1, "reconfigure", &format!("for = '60m', learner = ['n{spare}']"));
+            keys += &fault_after_change(1, start_time, "reconfigure", &addition);
+        } else {
+            keys += &self.fault(1, "reconfigure", &addition);
+        }
 
         // A leader may not live to confirm its own removal, so remove a follower. Whatever the seed,
-        // this `draw` chooses the first one, and thus not the newcomer.
+        // this `draw` chooses the first one, which is n1 or n2.
         let removal = "for = '60m', kind = 'remove', draw = 1";
 
         // The newcomer must have caught up by the time that its vote is needed, and nothing may show
         // that. A server for which that takes long can declare a `recovery-deadline`.
         let declared = self.description.recovery_deadline.unwrap_or(0);
         let catch_up_time = self.calibration.time_to_form().max(CHANGE_TIME).max(declared / 2);
-        keys += &fault_after_change(1, catch_up_time, "membership", removal);
+        keys += &fault_after_change(additions, catch_up_time, "membership", removal);
 
-        let timescale = self.calibration.timescale;
-        let delay = TIME_AFTER_CHANGE * timescale;
-        keys += &fault_after_change(2, delay, "destroy", "target = 'subject'");
-        keys += &fault_after_change(2, delay + timescale, "destroy", "target = 'leader'");
+        let after_removal = |timeouts: u64, kind: &str, keys: &str| {
+            fault_after_change(
+                additions + 1,
+                (TIME_AFTER_CHANGE + timeouts) * timescale,
+                kind,
+                keys,
+            )
+        };
+        if self.description.usual_nodes() == 3 {
+            // The removed node may have exited by itself.
+            keys += &after_removal(0, "crash", "for = '60m', target = 'subject', how = 'kill'");
+            keys += "optional = true\n";
+            keys += &after_removal(1, "partition", "for = '60m', shape = 'isolate-n3'");
+            keys += &after_removal(1 + TIME_TO_FALL_BEHIND, "destroy", "node = 'n1'");
+            keys += &after_removal(1 + TIME_TO_FALL_BEHIND, "destroy", "node = 'n2'");
+        } else {
+            keys += &after_removal(0, "destroy", "target = 'subject'");
+            keys += &after_removal(1, "destroy", "target = 'leader'");
+        }
 
+        let requests =
+            if as_learner { "[add-learner], [promote] or [remove]" } else { "[add] or [remove]" };
         Test::lasting(timescale, keys)
-            .with_hint(Hint::Request("[add] or [remove]"))
+            .with_hint(Hint::Request(requests))
             .starting(spare, "`join`")
             .with_hint(Hint::SlowChanges)
     }
@@ -475,26 +573,63 @@ impl Server {
     /// One follower then restarts from its snapshot, and is compared with the others. If all nodes
     /// restarted, all would lose a table that the snapshot omits, and would still agree.
     fn task_test(&self) -> Test {
+        let timescale = self.calibration.timescale;
+        let mut keys = self.frequent_snapshots() + &self.round_of_tasks("k:cluster.formed");
+
+        let turns = self.description.actions.tasks.len() as u64 * self.description.usual_nodes();
+        let mut end = turns + TIME_AFTER_TASKS;
+        if !self.description.is_single_node {
+            keys += &self.tasks_during_snapshot(turns);
+            end += turns;
+            keys += &self.fault(end, "crash", "for = '1ms', target = 'follower', how = 'kill'");
+        }
+        Test::lasting(end * timescale, keys)
+    }
+
+    /// Returns the faults that run each task on each node, one turn after the other, from an `event` on.
+    fn round_of_tasks(&self, event: &str) -> String {
+        let mut keys = String::new();
+        let mut turn = 0;
+        for name in self.description.actions.tasks.keys() {
+            for node in 1..=self.description.usual_nodes() {
+                turn += 1;
+                let task = format!("name = '{name}', node = 'n{node}'");
+                keys += &fault_after(event, turn * self.calibration.timescale, "task", &task);
+                keys += "optional = true\n";
+            }
+        }
+        keys
+    }
+
+    /// Returns the faults that stall a snapshot for a second round of tasks, which takes this many `turns`.
+    /// The node then restarts from that snapshot.
+    ///
+    /// A snapshot that shares its rows with the live state gets the changes of the second round, although
+    /// they come after its index. The first file that the node creates is likely to belong to a snapshot.
+    fn tasks_during_snapshot(&self, turns: u64) -> String {
+        let timescale = self.calibration.timescale;
+        let node = format!("node = 'n{}'", self.description.usual_nodes());
+        let at = format_duration(self.calibration.time_to_form() + turns * timescale);
+        let creation = format!("k:disk.create node:n{}", self.description.usual_nodes());
+        let length = (turns + 1) * timescale;
+
+        let stall = format!("at = '{at}', for = '{}', call = 1, {node}", format_duration(length));
+        let mut keys = fault_after(&creation, 0, "thread-stall", &stall) + "optional = true\n";
+        keys += &self.round_of_tasks("k:thread.stall");
+
+        let kill = format!("for = '1ms', how = 'kill', {node}");
+        keys + &fault_after("k:thread.stall", length + timescale / 4, "crash", &kill)
+            + "optional = true\n"
+    }
+
+    /// Returns the keys that choose the settings with which snapshots are likeliest to be frequent.
+    fn frequent_snapshots(&self) -> String {
         let mut keys = String::new();
         for setting in &self.description.settings {
             let position = position_for_frequent_snapshots(&setting.alternatives);
             keys += &format!("node.{} = {position}\n", setting.name);
         }
-
-        let mut turn = 0;
-        for name in self.description.actions.tasks.keys() {
-            for node in 1..=self.description.usual_nodes() {
-                turn += 1;
-                keys += &self.fault(turn, "task", &format!("name = '{name}', node = 'n{node}'"));
-                keys += "optional = true\n";
-            }
-        }
-
-        turn += TIME_AFTER_TASKS;
-        if !self.description.is_single_node {
-            keys += &self.fault(turn, "crash", "for = '1ms', target = 'follower', how = 'kill'");
-        }
-        Test::lasting(turn * self.calibration.timescale, keys)
+        keys
     }
 
     /// Returns the name and the keys of a scenario for the second alternatives of the settings, one for
@@ -531,6 +666,12 @@ fn position_for_frequent_snapshots(alternatives: &[String]) -> usize {
 /// Returns the assertion that `count` membership changes succeed.
 fn successful_changes(count: u64) -> String {
     format!("assert = [{{ name = 'change-succeeds', count = 'k:admin.ok', at-least = {count} }}]\n")
+}
+
+/// Returns a fault that starts at this `delay` after the first `event` that matches a filter.
+fn fault_after(event: &str, delay: Nanos, kind: &str, keys: &str) -> String {
+    let when = format!("{{ event = '{event}', after = '{}' }}", format_duration(delay));
+    format!("[[fault]]\n{kind} = {{ when = {when}, {keys} }}\n")
 }
 
 /// Returns a fault that starts at this `delay` after the `nth` membership change has succeeded. The fault
