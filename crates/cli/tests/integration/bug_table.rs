@@ -45,6 +45,7 @@ const ONLY_FOR_LIBRARIES: [Exemption; 1] = [Exemption::IsolatedFormerMember];
 const SAMPLE: &str = "
     plain/none,thread,child,unreachable,garbage,stale-read,drop-write,claim-removal
     joined/exit-1
+    removal-refused/none,claim-removal
     first/wont-start
     refilled/none,usurp,forget-term,lose-log
     bit-rot/none,mute,forbidden,lose-log

@@ -9,7 +9,7 @@ use std::rc::Rc;
 
 use serde::{Deserialize, Serialize};
 use squall_system::options::SECOND;
-use squall_system::{Key, Nanos, NodeSet, OpKind, OpKinds, Refusal, Value};
+use squall_system::{Key, Nanos, NodeId, NodeSet, OpKind, OpKinds, Refusal, Value};
 
 use crate::description::Description;
 use crate::inputs::{Inputs, has_contents, is_path};
@@ -55,6 +55,9 @@ pub(crate) struct Calibration {
     pub(crate) common_operations: Option<BTreeSet<String>>,
     /// The refusal with which every node that serves no reads answers them, if there is one.
     pub(crate) follower_refusal: Option<Refusal>,
+    /// The tasks that have succeeded twice on one node.
+    #[serde(default)]
+    pub(crate) repeatable_tasks: BTreeSet<String>,
     /// The [`wording`] of each line that the server has logged, once that is known.
     pub(crate) usual_lines: Option<BTreeSet<u32>>,
     /// The programs and libraries that the nodes run on the current release.
@@ -198,6 +201,8 @@ pub(crate) struct Usage {
     pub(crate) is_formed: bool,
     /// The version that a compare-and-swap has sent for each key and expected value.
     pub(crate) versions: BTreeMap<(Key, Value), String>,
+    /// The number of times that each task has succeeded for each node, in the current run.
+    pub(crate) task_successes: BTreeMap<(String, NodeId), u32>,
     /// The nodes that a client program has sent packets to.
     pub(crate) contacted: NodeSet,
     /// The [`wording`] of each line that a server has logged in a run without a violation.

@@ -72,6 +72,7 @@ pub(crate) struct Description {
     pub(crate) timer_slack: Option<Nanos>,
     pub(crate) min_nodes: u64,
     pub(crate) max_nodes: u64,
+    pub(crate) max_unavailable: Option<u64>,
     pub(crate) is_single_node: bool,
     pub(crate) is_volatile: bool,
     pub(crate) auto_join: bool,

@@ -78,7 +78,7 @@ impl ReportedFields {
             ),
             (
                 Persisted,
-                self.has_persisted_vote,
+                self.has_persisted_vote || self.kinds.contains(Vote),
                 "`persisted` never had a `vote`, so election-quorum is not tested",
             ),
             (
@@ -166,6 +166,14 @@ impl DeclaredEvents {
         enabled
     }
 
+    /// Returns the checks that further kinds of event would enable.
+    pub(crate) fn disabled_checks(self) -> Vec<&'static str> {
+        let possible = checks_enabled_by(self.available());
+        let mut disabled = checks_enabled_by(REPORTABLE);
+        disabled.retain(|check| !possible.contains(check));
+        disabled
+    }
+
     /// Returns notes on the checks that the events enable, and on the `fields` that are missing. A
     /// server without events gets none.
     pub(crate) fn advice(self, fields: &ReportedFields) -> Vec<String> {
@@ -193,9 +201,7 @@ impl DeclaredEvents {
 
         // Name the enabled checks or the disabled checks, whichever are fewer.
         let enabled = self.enabled_checks();
-        let possible = checks_enabled_by(available);
-        let mut disabled = checks_enabled_by(REPORTABLE);
-        disabled.retain(|check| !possible.contains(check));
+        let disabled = self.disabled_checks();
         let checks = if enabled.is_empty() {
             "no check yet".to_owned()
         } else if disabled.is_empty() {

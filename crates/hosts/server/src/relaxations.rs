@@ -5,7 +5,6 @@
 //! keys that it rests on, whether or not they have made a difference in its runs.
 
 use squall_scenario::format_duration;
-use squall_system::RaftEventKind::{Append, Apply, Commit, Recovered, Role};
 
 use crate::Server;
 
@@ -16,6 +15,8 @@ squall_system::named! {
         MinNodes = "min-nodes",
         /// Larger clusters are not tested.
         MaxNodes = "max-nodes",
+        /// A majority need not be enough to serve the clients.
+        MaxUnavailable = "max-unavailable",
         /// Replication is not tested.
         SingleNode = "single-node",
         /// Restarts and durability are not tested.
@@ -101,16 +102,15 @@ impl Server {
         Some(format!("without {keys}, {bugs} may pass"))
     }
 
-    /// Returns a clause about the Raft events that the server lacks, and that most invariants need.
+    /// Returns a clause about the checks that are off, because the server lacks their Raft events.
     fn describe_missing_events(&self) -> Option<String> {
-        let listed = &self.description.raft_events.listed;
-        if listed.is_empty() {
+        let events = self.description.raft_events;
+        if events.listed.is_empty() {
             return Some("without `raft-events`, Raft's invariants were not checked".to_owned());
         }
 
-        let basic = [Recovered, Role, Append, Commit, Apply];
-        let is_partial = basic.into_iter().any(|kind| !listed.contains(kind));
-        is_partial.then(|| "`raft-events` only covers some of Raft's invariants".to_owned())
+        let disabled = events.disabled_checks().join(", ");
+        (!disabled.is_empty()).then(|| format!("`raft-events` lacks the events for {disabled}"))
     }
 
     /// Formats `key` with its value, unless that is as demanding as the default.
@@ -127,6 +127,9 @@ impl Server {
             RelaxingKey::MaxNodes => {
                 let count = description.max_nodes;
                 (count < u64::MAX).then(|| format!("`{name} = {count}`"))
+            }
+            RelaxingKey::MaxUnavailable => {
+                description.max_unavailable.map(|count| format!("`{name} = {count}`"))
             }
             RelaxingKey::MaxValueBytes => {
                 description.max_value_bytes.map(|bytes| format!("`{name} = {bytes}`"))

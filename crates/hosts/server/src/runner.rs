@@ -19,6 +19,7 @@ mod output;
 mod programs;
 mod states;
 mod stopwatch;
+mod tasks;
 
 use std::cell::RefCell;
 use std::path::Path;

@@ -4,6 +4,7 @@ mod basic;
 mod connections;
 mod cost;
 mod defects;
+mod duties;
 mod exemptions;
 mod functions;
 mod host;

@@ -286,6 +286,7 @@ impl Trial<'_> {
         self.survey.borrow_mut().temporary_files.clear();
         self.survey.borrow_mut().versions.clear();
         self.survey.borrow_mut().protocols.clear();
+        self.survey.borrow_mut().task_successes.clear();
         self.survey.borrow_mut().has_seen_enough = false;
         self.survey.borrow_mut().is_formed = false;
 
@@ -587,11 +588,10 @@ impl Trial<'_> {
         let timescale = self.calibration.timescale;
         let script = Script::new(description, extent, timescale, 0);
 
-        // A replica may take a long time to catch up for the first time. And with local reads, a
-        // cluster counts as formed before its first election.
+        // With local reads, a cluster counts as formed before its first election.
         let run = match self.run_script(name, &script) {
             Err(_) if description.has_stale_reads() => {
-                self.run_script(name, &Script::new(description, extent, timescale, MATURITY))?
+                self.wait_longer_for_replicas(name, extent)?
             }
             Err(problem) if problem.precedes_first_write() => {
                 let rest = TIMEOUTS_PER_RECOVERY * timescale;
@@ -607,6 +607,27 @@ impl Trial<'_> {
         };
         self.accept(run);
         Ok(())
+    }
+
+    /// Repeats a script that has failed, with more and more time for the replicas to catch up.
+    ///
+    /// A server that declares stale reads promises no bound, other than the recovery deadline. A replica may
+    /// also take especially long the first time.
+    fn wait_longer_for_replicas(
+        &mut self,
+        name: &str,
+        extent: Extent,
+    ) -> Result<TrialRun, Problem> {
+        let patience = self.deadline.unwrap_or_else(|| self.server().patience());
+        let mut script =
+            Script::new(self.description, extent, self.calibration.timescale, MATURITY);
+        loop {
+            script.lag = patience.min(EXTENSION * script.lag);
+            let result = self.run_script(name, &script);
+            if result.is_ok() || script.lag == patience {
+                return result;
+            }
+        }
     }
 
     /// Checks the digest, the read at an isolated node and the tasks, in a cluster that stayed healthy.
@@ -659,6 +680,12 @@ impl Trial<'_> {
                 let order = "the trial runs the tasks in alphabetical order, so if this one \
                              depends on a later one, rename it";
                 return Err(problem.with_note(order));
+            }
+        }
+
+        for ((name, _), successes) in &self.survey.borrow().task_successes {
+            if *successes > 1 {
+                self.calibration.repeatable_tasks.insert(name.clone());
             }
         }
         Ok(run)

@@ -25,6 +25,8 @@ pub(crate) const LOCAL_READS: Habit = Habit("LOCAL_READS");
 pub(crate) const NO_EMPTY_ENTRY: Habit = Habit("NO_EMPTY_ENTRY");
 /// This node has the shortest election timeout, so that the leader doesn't depend on the seed.
 pub(crate) const FAVORITE: Habit = Habit("FAVORITE");
+/// A leader refuses to remove a member.
+pub(crate) const POSTPONES_REMOVALS: Habit = Habit("POSTPONES_REMOVALS");
 /// A leader continues in its term after a restart.
 const RESUMES: Habit = Habit("RESUMES");
 /// A node with an empty log asks the others to add it.
@@ -41,6 +43,10 @@ const HANGS_AFTER_DISK_ERROR: Habit = Habit("HANGS_AFTER_DISK_ERROR");
 pub(crate) const CATCHES_PANICS: Habit = Habit("CATCHES_PANICS");
 /// A graceful stop ends with status 1.
 const STOPS_WITH_1: Habit = Habit("STOPS_WITH_1");
+/// A graceful stop only ends once every connection is closed.
+const DRAINS: Habit = Habit("DRAINS");
+/// A follower only applies its entries every two seconds.
+const APPLIES_LAZILY: Habit = Habit("APPLIES_LAZILY");
 /// A node rejects requests while its clock is behind a time that it has seen, as tokens do.
 const CHECKS_CLOCK: Habit = Habit("CHECKS_CLOCK");
 /// Fatal errors are logged as JSON, and differ only in their field `error`.
@@ -66,6 +72,12 @@ const LOSES_THREAD: Habit = Habit("LOSES_THREAD");
 const LOSES_PORT: Habit = Habit("LOSES_PORT");
 /// A node marks a failure to write the file `stats` with an `unreachable` assertion.
 const ASSERTS_STATS: Habit = Habit("ASSERTS_STATS");
+
+/// The number of connections that the node is serving.
+pub(crate) static CONNECTIONS: AtomicU64 = AtomicU64::new(0);
+
+/// Whether the node has been asked to stop, and is waiting for those connections to close.
+static IS_DRAINING: AtomicBool = AtomicBool::new(false);
 
 /// A behavior that is switched on by the environment variable with this name.
 pub(crate) struct Habit(&'static str);
@@ -107,6 +119,12 @@ pub(crate) fn on_start() -> io::Result<()> {
         }
         crate::set_stop_handler(stop as extern "C" fn(i32) as usize);
     }
+    if DRAINS.is_on() {
+        extern "C" fn stop(_signal: i32) {
+            IS_DRAINING.store(true, SeqCst);
+        }
+        crate::set_stop_handler(stop as extern "C" fn(i32) as usize);
+    }
     if KEEPS_CACHE.is_on() {
         repair_cache()?;
     }
@@ -136,6 +154,10 @@ fn write_durably(path: &str, bytes: &[u8]) -> io::Result<()> {
 
 /// Runs the incidents that need no request, at the start of a turn.
 pub(crate) fn on_turn() {
+    if IS_DRAINING.load(SeqCst) && CONNECTIONS.load(SeqCst) == 0 {
+        println!("INFO the last client has left");
+        process::exit(0);
+    }
     if WRITES_STATS.happens()
         && let Err(error) = write_durably("stats", b"1")
     {
@@ -193,6 +215,17 @@ pub(crate) fn resume_term(node: &mut Node) {
         node.events.resumed(term);
         node.set_role(Role::Leader);
     }
+}
+
+/// Returns whether a follower leaves its committed entries for later.
+pub(crate) fn puts_off_applying(role: Role) -> bool {
+    const PERIOD_MILLISECONDS: u128 = 2000;
+    const WINDOW_MILLISECONDS: u128 = 200;
+
+    role != Role::Leader
+        && APPLIES_LAZILY.is_on()
+        && SystemTime::UNIX_EPOCH.elapsed().unwrap().as_millis() % PERIOD_MILLISECONDS
+            > WINDOW_MILLISECONDS
 }
 
 /// Returns whether the node rejects requests because its clock has gone back.

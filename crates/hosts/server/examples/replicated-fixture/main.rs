@@ -92,7 +92,7 @@ fn set_stop_handler(handler: usize) {
         fn signal(number: i32, handler: usize) -> usize;
     }
     const SIGTERM: i32 = 15;
-    // SAFETY: The only function that is installed ends the process.
+    // SAFETY: The functions that are installed only set a flag, or end the process.
     unsafe { signal(SIGTERM, handler) };
 }
 
@@ -246,7 +246,11 @@ impl Frontend {
         let frontend = Arc::new(self);
         for stream in TcpListener::bind(("0.0.0.0", PORT)).unwrap().incoming().flatten() {
             let frontend = Arc::clone(&frontend);
-            thread::spawn(move || frontend.serve(Connection(BufReader::new(stream))));
+            habits::CONNECTIONS.fetch_add(1, SeqCst);
+            thread::spawn(move || {
+                let _ = frontend.serve(Connection(BufReader::new(stream)));
+                habits::CONNECTIONS.fetch_sub(1, SeqCst);
+            });
         }
     }
 
@@ -808,7 +812,8 @@ impl Node {
             return Ok(request.body.clone());
         }
 
-        if !self.may_change_members() {
+        let is_postponed = request.path == "remove" && habits::POSTPONES_REMOVALS.is_on();
+        if is_postponed || !self.may_change_members() {
             return Err(Response::new(REFUSED, "busy"));
         }
 
@@ -1061,6 +1066,10 @@ impl Node {
     }
 
     fn apply(&mut self) {
+        if habits::puts_off_applying(self.role) {
+            return;
+        }
+
         while self.applied < self.commit && !strikes("stop-applying") {
             self.applied += 1;
             let response = execute(&mut self.data, &self.storage.log[self.applied].command);

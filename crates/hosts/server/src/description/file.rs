@@ -169,6 +169,9 @@ pub(super) struct DescriptionFile {
     /// The most voters with which a cluster can start, which is at least 3. Default: unlimited.
     #[schemars(with = "Option<u64>", range(min = 3))]
     pub(super) max_nodes: Option<Spanned<u64>>,
+    /// The most voters that can be down or cut off while the service must still serve its clients, if it
+    /// needs more than a majority by design. Default: any minority.
+    pub(super) max_unavailable: Option<u64>,
     /// Whether the server doesn't replicate, and runs on one node only, apart from any `tiers`.
     #[serde(default)]
     pub(super) single_node: bool,

@@ -186,6 +186,7 @@ impl Reader {
                 .map(|text| self.duration(text, "timer slack", "1ms", "1s")),
             min_nodes: file.min_nodes.as_ref().map_or(1, |count| self.min_nodes(count, file)),
             max_nodes: file.max_nodes.as_ref().map_or(u64::MAX, |count| self.max_nodes(count)),
+            max_unavailable: file.max_unavailable,
             is_single_node: file.single_node,
             is_volatile: file.volatile.as_ref().is_some_and(|flag| *flag.get_ref()),
             auto_join: file.auto_join,

@@ -27,6 +27,7 @@ use super::output::log::Log;
 use super::output::log_lines::test_signature;
 use super::programs::files;
 use super::programs::launch::Launch;
+use super::tasks::Tasks;
 use crate::config::Config;
 use crate::description::{Action, Interface, Subject};
 use crate::exec::{EXEC_PROGRAM, EXEC_RESPONSE_PAUSE, EXEC_RESPONSE_TIME};
@@ -192,6 +193,7 @@ pub(super) struct OperatorMachine {
     powered_since: BTreeMap<NodeId, u64>,
     has_begun_init: bool,
     awaits_workload: bool,
+    tasks: Tasks,
     comparison: Option<Comparison>,
     /// The tables whose divergence has been reported.
     ignored_tables: BTreeSet<String>,
@@ -227,6 +229,7 @@ impl OperatorMachine {
             powered_since: BTreeMap::new(),
             has_begun_init: false,
             awaits_workload: false,
+            tasks: Tasks::default(),
             comparison: None,
             ignored_tables: BTreeSet::new(),
             setup_error: None,
@@ -612,8 +615,10 @@ impl OperatorMachine {
             (Purpose::OnStart(node), Ok(_)) => {
                 self.deployment.node(node).readiness.enter(ReadinessStage::Prepared);
             }
+            (Purpose::Task(name, node), result) => {
+                self.conclude_task(&name, node, result.is_ok(), &detail);
+            }
             (_, Ok(_)) | (Purpose::Members(_), _) => {}
-            (Purpose::Task(name, node), Err(_)) => self.exempt_task(&name, node, &detail),
             (Purpose::Workload | Purpose::Check, Err(_)) => {
                 // One program can find many bugs, so its message is part of the signature.
                 let reason = match &duty.state {
@@ -635,6 +640,58 @@ impl OperatorMachine {
                 self.duties.insert(purpose, retry);
             }
         }
+    }
+
+    fn conclude_task(&mut self, name: &str, node: NodeId, has_succeeded: bool, detail: &str) {
+        if has_succeeded {
+            self.tasks.succeed(name, node);
+            self.deployment.survey(|usage| {
+                *usage.task_successes.entry((name.to_owned(), node)).or_default() += 1;
+            });
+        } else {
+            self.tasks.fail(name, node, detail);
+            if !self.tasks.is_repeating() {
+                self.exempt_task(name, node, detail);
+            }
+        }
+        self.repeat_next_task();
+    }
+
+    /// Schedules the next attempt of the health check to repeat a task, unless a task is still running.
+    fn repeat_next_task(&mut self) {
+        let is_busy = self.duties.keys().any(|purpose| matches!(purpose, Purpose::Task(..)));
+        if !is_busy && let Some((name, node, failures)) = self.tasks.next_attempt() {
+            self.add_duty(Purpose::Task(name, node), self.now + self.backoff(failures));
+        }
+    }
+
+    /// Cancels the tasks that are still running.
+    fn cancel_tasks(&mut self) {
+        for purpose in self.duties.keys() {
+            if let Purpose::Task(name, node) = purpose {
+                self.exempt_task(name, *node, "it had not ended when the run did");
+            }
+        }
+        self.cancel(|purpose| matches!(purpose, Purpose::Task(..)));
+    }
+
+    /// Begins to repeat the failed tasks on `nodes`. Returns `false` if there is none that must succeed.
+    fn repeat_tasks(&mut self, nodes: NodeSet) -> bool {
+        // A task may need as many nodes as in the trial, and the same release on all of them.
+        let config = &self.deployment.config;
+        if (nodes.len() as u64) < config.description.usual_nodes()
+            || !self.previous_release().intersection(nodes).is_empty()
+        {
+            return false;
+        }
+
+        self.tasks.repeat(&config.calibration.repeatable_tasks, nodes);
+        if self.tasks.obstacle().is_none() {
+            return false;
+        }
+        self.cancel_tasks();
+        self.repeat_next_task();
+        true
     }
 
     fn exempt_task(&self, name: &str, node: NodeId, failure: &str) {
@@ -825,10 +882,15 @@ impl Operator<Packet> for OperatorMachine {
     fn assign(&mut self, job: Job) -> bool {
         match job {
             Job::StartWorkload => self.add_duty(Purpose::Workload, 0),
-            Job::Task { name, node } => {
-                let purpose = Purpose::Task(name, node);
-                !self.duties.contains_key(&purpose) && self.add_duty(purpose, 0)
+            Job::Task { name, node, fault } => {
+                let purpose = Purpose::Task(name.clone(), node);
+                let has_started = !self.duties.contains_key(&purpose) && self.add_duty(purpose, 0);
+                if has_started {
+                    self.tasks.start(&name, node, fault);
+                }
+                has_started
             }
+            Job::RepeatTasks(nodes) => self.repeat_tasks(nodes),
             Job::Command => {
                 self.begin_command().map_err(|reason| self.deployment.refuse_guest(reason)).is_ok()
             }
@@ -837,12 +899,7 @@ impl Operator<Packet> for OperatorMachine {
                 true
             }
             Job::AwaitWorkload => {
-                for purpose in self.duties.keys() {
-                    if let Purpose::Task(name, node) = purpose {
-                        self.exempt_task(name, *node, "it had not ended when the run did");
-                    }
-                }
-                self.cancel(|purpose| matches!(purpose, Purpose::Task(..)));
+                self.cancel_tasks();
                 self.awaits_workload = true;
                 self.duties.contains_key(&Purpose::Workload)
                     || self.awaited_spin(NodeSet::first_n(self.deployment.config.nodes)).is_some()
@@ -920,7 +977,8 @@ impl Operator<Packet> for OperatorMachine {
         });
 
         let messages = std::mem::take(&mut self.net.outgoing);
-        OperatorTurn { messages, wake_after, setup_error: self.setup_error.take() }
+        let completed_tasks = self.tasks.take_completed();
+        OperatorTurn { messages, wake_after, completed_tasks, setup_error: self.setup_error.take() }
     }
 
     fn is_initialized(&self) -> bool {
@@ -964,6 +1022,7 @@ impl Operator<Packet> for OperatorMachine {
         }
 
         self.describe_unfinished(&Purpose::Check)
+            .or_else(|| self.tasks.obstacle())
             .or_else(|| Some(self.comparison.as_ref()?.obstacle.clone()))
             .or_else(|| self.awaited_spin(members))
     }

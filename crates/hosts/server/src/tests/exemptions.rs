@@ -480,7 +480,8 @@ fn graceful_stop_may_only_end_with_the_declared_status() {
     with("echo INFO bye; exit 1", declared).assert_exempt(Exemption::DeclaredExit);
 
     with("echo giving up; exit 2", declared).assert_fails("sut/halt#giving-up");
-    with("echo ERROR bad index; exit 1", declared).assert_fails("sut/halt#bad-index");
+    with("echo ERROR no leader; exit 1", declared).assert_exempt(Exemption::DeclaredExit);
+    with("echo FATAL bad index; exit 1", declared).assert_fails("sut/halt#bad-index");
     with("echo 'panic: closed'; exit 1", declared).assert_fails("sut/halt#closed");
     after_disk_error("exit 1", declared).assert_fails("sut/halt#exit (disk-error)");
 }
@@ -516,15 +517,17 @@ fn words_of_an_exemption_count_for_nothing_without_its_cause() {
 }
 
 #[test]
-fn server_that_ignores_a_stop_is_killed_but_must_recover() {
+fn server_that_ignores_a_stop_during_a_fault_is_killed_but_must_recover() {
     let with = |restart: &str| {
         let script = format!(
             "[ -e once ] && {restart}; : > once; sync; trap '' TERM; FIXTURE rename & wait"
         );
+        let stall =
+            "optional = true\ndisk = { at = '5s', for = '200ms', node = 'n1', what = 'stall' }";
         run(
             &scripted(&script, ""),
             1,
-            STOP,
+            &format!("{STOP}\n[[fault]]\n{stall}"),
             &[("limits.duration", "5200ms"), ("workload.pace", "{ closed = { think = '200ms' } }")],
         )
     };
@@ -662,7 +665,11 @@ fn failed_task_is_reported_but_does_not_exempt_a_crash() {
     let task = "[[fault]]\ntask = { at = '100ms', name = 'compact', node = 'n1' }";
     for script in ["false", "sleep 999"] {
         let server = store(&shell("tasks.compact", script));
-        run(&server, 1, task, &[]).assert_exempt(Exemption::FailedTask);
+        run(&server, 1, &format!("{task}\noptional = true"), &[])
+            .assert_exempt(Exemption::FailedTask);
+
+        let required = run(&server, 1, task, &[]).report.verdict;
+        assert_eq!(required.inconclusive_cause(), Some(InconclusiveCause::MissedStep));
     }
 
     let request = "tasks.compact.request = 'PUT /mark/1'";

@@ -71,6 +71,8 @@ pub(super) struct Script<'a> {
     timescale: Nanos,
     /// The time that the cluster is left alone after it has formed.
     rest: Nanos,
+    /// The time that the replicas get to catch up with a write.
+    pub(super) lag: Nanos,
     steps: Vec<Step>,
     /// The condition for the next step.
     wait: Wait,
@@ -144,8 +146,16 @@ impl<'a> Script<'a> {
         timescale: Nanos,
         rest: Nanos,
     ) -> Self {
-        let mut script =
-            Script { description, extent, timescale, rest, steps: Vec::new(), wait: Wait::Nothing };
+        let lag = timescale * if description.has_stale_reads() { STALE_LAG } else { 1 };
+        let mut script = Script {
+            description,
+            extent,
+            timescale,
+            rest,
+            lag,
+            steps: Vec::new(),
+            wait: Wait::Nothing,
+        };
         if description.has_clients() {
             // The cluster has not formed until an operation has succeeded.
             script.try_op(Op::Get { key: "t0".into() });
@@ -155,16 +165,17 @@ impl<'a> Script<'a> {
             script.add_basics();
             script.add_optional_operations();
 
-            let has_peers = !description.is_single_node || description.serving_tier().is_some();
-            if extent >= Extent::Isolation && has_peers && description.stale_reads.is_none() {
-                script.wait = Wait::Isolation;
-                script.push(Op::Get { key: "t2".into() }, Some(script.isolated_node()), None);
-            }
-
             if script.tasks().next().is_some() {
                 script.wait = Wait::Tasks;
                 script.get("t3", Some("1.5"), Mistake::DestructiveTask);
                 script.get("t12", Some("1.2_;"), Mistake::DestructiveTask);
+            }
+
+            // The partition comes last, because it and the election after it could make a task fail.
+            let has_peers = !description.is_single_node || description.serving_tier().is_some();
+            if extent >= Extent::Isolation && has_peers && description.stale_reads.is_none() {
+                script.wait = Wait::Isolation;
+                script.push(Op::Get { key: "t2".into() }, Some(script.isolated_node()), None);
             }
         }
         script
@@ -313,10 +324,6 @@ impl<'a> Script<'a> {
         matches!(&versions[..], [first, second] if first == second)
     }
 
-    fn lag(&self) -> Nanos {
-        self.timescale * if self.description.has_stale_reads() { STALE_LAG } else { 1 }
-    }
-
     fn tasks(&self) -> impl Iterator<Item = &String> {
         self.description.actions.tasks.keys().filter(|_| self.extent == Extent::Tasks)
     }
@@ -336,7 +343,7 @@ impl<'a> Script<'a> {
         let tasks = self.task_time();
         let isolation = if self.isolated_read().is_some() { ISOLATION + 2 } else { 0 };
         self.rest
-            + (waits + 1) * self.lag()
+            + (waits + 1) * self.lag
             + tasks
             + isolation * self.timescale
             + 3 * self.steps.len() as u64 * latency
@@ -352,7 +359,7 @@ impl<'a> Script<'a> {
             let when = match step.wait {
                 Wait::Nothing => None,
                 Wait::Formation => condition("k:cluster.formed", self.rest),
-                Wait::Replication => condition(&Script::end_of(position), self.lag()),
+                Wait::Replication => condition(&Script::end_of(position), self.lag),
                 Wait::Tasks => condition(&Script::end_of(position), self.task_time()),
                 Wait::Isolation => condition(&Script::end_of(position), ISOLATION * self.timescale),
             };
@@ -390,7 +397,7 @@ impl<'a> Script<'a> {
         })
     }
 
-    /// Returns the faults that isolate a node, and that run every task for every node.
+    /// Returns the faults that isolate a node, and that run every task twice for every node.
     pub(super) fn faults(&self) -> String {
         let mut faults = String::new();
         if let Some(position) = self.isolated_read() {
@@ -406,8 +413,9 @@ impl<'a> Script<'a> {
         let waiting = self.steps.iter().position(|step| step.wait == Wait::Tasks);
         let event = waiting.map_or("k:cluster.formed".to_owned(), Script::end_of);
         for (turn, name) in (0..).zip(self.tasks()) {
-            for node in 1..=self.description.usual_nodes() {
-                let after = format_duration((turn * TASKS + node - 1) * self.timescale);
+            for step in 0..2 * self.description.usual_nodes() {
+                let node = step / 2 + 1;
+                let after = format_duration((2 * turn * TASKS + step) * self.timescale / 2);
                 faults.push_str(&format!(
                     "{{ optional = true, task = {{ name = '{name}', node = 'n{node}', \
                      when = {{ event = '{event}', after = '{after}' }} }} }},"

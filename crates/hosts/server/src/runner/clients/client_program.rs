@@ -122,6 +122,13 @@ impl ClientProgram {
         })
     }
 
+    /// Ends the program, which closes its connections in the node's network.
+    pub(crate) fn kill(&mut self, net: &mut Network) {
+        std::mem::swap(net, &mut self.kernel.net);
+        self.kernel.kill_all_processes();
+        std::mem::swap(net, &mut self.kernel.net);
+    }
+
     /// Discards the results of the requests in flight, because the node has crashed.
     pub(crate) fn abandon_requests(&mut self) {
         self.last_abandoned = self.last_id;

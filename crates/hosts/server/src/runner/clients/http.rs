@@ -159,6 +159,11 @@ impl<P> HttpClient<P> {
         completions
     }
 
+    /// Closes the connections that no request is using.
+    pub(crate) fn close_idle(&mut self, net: &mut Network) {
+        self.idle.drain(..).for_each(|end| net.close(end));
+    }
+
     pub(crate) fn deadline(&self) -> Option<Nanos> {
         self.exchanges.iter().map(|exchange| exchange.deadline).min()
     }

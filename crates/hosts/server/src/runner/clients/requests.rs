@@ -364,6 +364,11 @@ impl Requests {
         Some(Next::Reply(if is_stale { as_stale(mismatch) } else { mismatch }))
     }
 
+    /// Closes the connections that no request is using.
+    pub(crate) fn close_idle(&mut self, net: &mut Network) {
+        self.http.close_idle(net);
+    }
+
     pub(crate) fn deadline(&self) -> Option<Nanos> {
         self.http.deadline()
     }

@@ -5,9 +5,10 @@ use std::collections::BTreeMap;
 use std::rc::Rc;
 
 use squall_linux::{Exit, Kernel};
+use squall_system::options::SECOND;
 use squall_system::{AdminRequest, Nanos, NodeId, Op, Refusal, Reply, Request, RequestId};
 
-use super::machine::NodeMachine;
+use super::machine::{NodeMachine, Phase};
 use crate::description::Interface;
 use crate::operations::{ChangeKind, MemberChange};
 use crate::runner::clients::client_program::ClientProgram;
@@ -16,6 +17,10 @@ use crate::runner::deployment::readiness::Milestone;
 
 /// The key whose read shows that a node has joined. It is never written.
 const READINESS_KEY: &str = "ready";
+
+/// The time for which a client program stays connected to a server that is stopping. Starting the program
+/// again is expensive, and most servers don't wait for it.
+const LINGER: Nanos = 2 * SECOND;
 
 /// The client programs of the nodes that are down.
 pub(super) type ParkedClients = Rc<RefCell<BTreeMap<NodeId, Box<ClientProgram>>>>;
@@ -28,6 +33,8 @@ pub(super) struct Service {
     operations: BTreeMap<RequestId, (Op, Nanos)>,
     /// The unanswered requests whose success retires a node.
     retirements: BTreeMap<RequestId, NodeId>,
+    /// The monotonic time at which the client program is ended, because the server is stopping.
+    disconnect_at: Option<Nanos>,
 }
 
 enum Client {
@@ -45,6 +52,7 @@ impl Service {
             parked,
             operations: BTreeMap::new(),
             retirements: BTreeMap::new(),
+            disconnect_at: None,
         }
     }
 
@@ -116,7 +124,9 @@ impl Service {
         match &self.client {
             Client::None => None,
             Client::Http(client) => client.deadline(),
-            Client::Program(client) => client.kernel.deadline(),
+            Client::Program(client) => {
+                client.kernel.deadline().into_iter().chain(self.disconnect_at).min()
+            }
         }
     }
 }
@@ -214,6 +224,9 @@ impl Service {
                 Ok(received) => answers.extend(received),
                 Err(failure) => machine.give_up(Exit::Unsupported(failure.to_string())),
             }
+            if machine.phase == Phase::Stopping {
+                self.disconnect(&mut machine.kernel);
+            }
             if machine.kernel.net.packets_received == packets {
                 break;
             }
@@ -223,6 +236,22 @@ impl Service {
         machine.outbox.collect_packets(&mut machine.kernel.net);
         for answer in answers {
             self.answer(machine, answer);
+        }
+    }
+
+    /// Lets go of a `server` that is stopping, because it may be waiting for its clients to leave.
+    fn disconnect(&mut self, server: &mut Kernel) {
+        let now = server.now();
+        match &mut self.client {
+            Client::None => {}
+            Client::Http(client) => client.close_idle(&mut server.net),
+            Client::Program(client) => {
+                if now >= *self.disconnect_at.get_or_insert(now + LINGER) {
+                    client.kill(&mut server.net);
+                    self.client = Client::None;
+                    self.disconnect_at = None;
+                }
+            }
         }
     }
 

@@ -10,8 +10,8 @@ use squall_linux::Exit;
 use squall_system::{DiskError, HaltReason};
 
 use super::log_lines::{
-    Level, first_record, has_exception, has_fatal_level, is_failure, is_goroutine_heading,
-    is_panic, is_runtime_error, matches_any, may_be_reason, python_causes,
+    first_record, has_exception, has_fatal_level, is_failure, is_goroutine_heading, is_panic,
+    is_runtime_error, matches_any, may_be_reason, python_causes,
 };
 use crate::description::ExpectedExits;
 
@@ -25,8 +25,6 @@ pub(crate) struct LastWords {
     pub(crate) lines: Vec<String>,
     /// Its fatal line and those that follow. Empty if nothing explains the exit.
     pub(crate) fatal_message: Vec<String>,
-    /// Whether the server has kept working after that line, which may therefore be a routine one.
-    pub(crate) has_worked_since: bool,
 }
 
 impl LastWords {
@@ -86,16 +84,11 @@ impl LastWords {
         has_exception(&self.fatal_message) && has_exception(&self.lines)
     }
 
-    /// Returns whether the process has exited by itself, and has not reported a failure.
+    /// Returns whether the process has exited by itself, without a panic or a fatal line.
     pub(crate) fn is_orderly(&self, exit: &Exit) -> bool {
-        let ends_with_error = self
-            .lines
-            .last()
-            .is_some_and(|line| Level::of(line) == Some(Level::Error) && may_be_reason(line));
         self.reason(exit, false) == HaltReason::Exited
             && !self.has_exception()
             && !self.has(has_fatal_level)
-            && (self.has_worked_since || !ends_with_error)
     }
 
     /// Returns whether the process has aborted without a message. Its last line may then be any.

@@ -405,11 +405,9 @@ impl Log {
         let first_own = self.recent.partition_point(|(at, _)| *at < started_at);
         let copy_from = |position| self.lines_from(position).map(str::to_owned).collect();
         let fatal_line = self.fatal_line(now).map(|position| position.max(first_own));
-        let logged = fatal_line.and_then(|position| self.recent.get(position));
         LastWords {
             lines: copy_from(self.window_start(now).max(first_own)),
             fatal_message: fatal_line.map(copy_from).unwrap_or_default(),
-            has_worked_since: logged.is_some_and(|(at, _)| *at < self.working_at),
         }
     }
 

@@ -123,7 +123,6 @@ impl PanicOutput {
         LastWords {
             lines: [&self.lines[..self.fatal_line()], &fatal_message].concat(),
             fatal_message,
-            has_worked_since: false,
         }
     }
 }
