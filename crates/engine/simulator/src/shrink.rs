@@ -34,8 +34,8 @@
 //! 2. If that fails and the violation cites operations, it tries to rebuild the failure from those, as a *slice*.
 //! 3. It removes whole groups of faults, and then single ones.
 //!
-//! The search ends once no fault can be removed. Only with an event limit above [`DEFAULT_MAX_EVENTS`] is
-//! it *thorough*, and goes on as for a library.
+//! This *quick* search ends once no fault can be removed. With an event limit above [`DEFAULT_MAX_EVENTS`],
+//! it is *thorough* instead, and goes on as for a library.
 //!
 //! # Other failures
 //!
@@ -54,6 +54,7 @@ mod ddmin;
 mod deadlines;
 mod functions;
 mod groups;
+mod mode;
 mod mutate;
 mod operations;
 mod pin;
@@ -75,6 +76,7 @@ use crate::RunReport;
 use aim::Strike;
 use constraints::{ShrinkConstraints, could_stall_correct_system, is_stall};
 pub use deadlines::reset_short_deadline;
+use mode::Mode;
 use random::RandomSearch;
 use slice::{FailedRun, ReliabilityTest};
 pub use triggers::TRIGGER_PASS;
@@ -193,11 +195,9 @@ pub fn shrink(
     // The sensitivity analysis only tests one seed, which says little about a slice. It may exhaust
     // the event limit, as may naming the triggers, but neither makes the run smaller.
     let is_minimal = !search.is_stopped;
-    let is_thorough = search.is_thorough();
     let mut timing_notes = Vec::new();
-    if is_thorough && restriction.is_none() && !is_sliced {
-        triggers::name_events(&mut search);
-        timing_notes = sensitivity::ranges(&mut search);
+    if restriction.is_none() && !is_sliced {
+        timing_notes = search.mode.explain(&mut search);
     }
 
     // The search may pass through runs that are larger than its input, but must not end on one.
@@ -225,7 +225,7 @@ pub fn shrink(
         runs: search.runs,
         events: search.events,
         is_minimal,
-        is_thorough,
+        is_thorough: search.mode == Mode::Thorough,
     })
 }
 
@@ -242,10 +242,7 @@ fn reduce(search: &mut Search<'_>) -> bool {
         return true;
     }
 
-    if search.is_thorough() {
-        explore(search);
-        tidy(search);
-    }
+    search.mode.finish_run(search);
     false
 }
 
@@ -265,8 +262,7 @@ fn remove_faults_of_server(search: &mut Search<'_>) -> bool {
         groups::remove_kinds(search);
     }
 
-    // After a hit, a slice would only have fewer operations, which isn't worth the runs by default.
-    let failed_run = search.failed_run.take().filter(|_| !is_aimed || search.is_thorough());
+    let failed_run = search.failed_run.take().filter(|_| !is_aimed || search.mode.slices_aimed_runs());
     if failed_run.is_some_and(|failed| slice::shrink(search, &failed)) {
         return true;
     }
@@ -614,6 +610,7 @@ struct Search<'a> {
     /// The number of events simulated so far, and the number at which the search stops.
     events: u64,
     max_events: u64,
+    mode: Mode,
     /// The value of `events` and the weight of the best run when it last shrank significantly.
     progress_at: u64,
     progress_weight: u64,
@@ -655,6 +652,7 @@ impl<'a> Search<'a> {
             on_progress,
             constraints,
             original: best.candidate.scenario.clone(),
+            mode: Mode::choose(&contract, max_events),
             contract,
             strikes,
             failed_run,
@@ -673,11 +671,6 @@ impl<'a> Search<'a> {
             tried: BTreeSet::new(),
             is_stopped: false,
         })
-    }
-
-    /// Returns whether the search goes on once no fault can be removed.
-    fn is_thorough(&self) -> bool {
-        !self.contract.is_expensive || self.max_events > DEFAULT_MAX_EVENTS
     }
 
     /// Returns the number of events without progress after which the search gives up. A larger run

@@ -15,19 +15,10 @@ mod recipe;
 use squall_environment::{KeyedRng, RngStream, StreamKey};
 
 use super::{
-    Reproduction, Search, ShrinkCandidate, cluster, ddmin, operations, settings, triggers,
+    Reproduction, Search, ShrinkCandidate, ddmin,
 };
 pub(super) use failed_run::FailedRun;
 use recipe::Recipe;
-
-/// The most guesses before the first one fails.
-const MAX_GUESSES: usize = 40;
-
-/// The same limit for a search that isn't thorough, which also takes the first slice that fails.
-const MAX_QUICK_GUESSES: usize = 8;
-
-/// The most further guesses that look for a more reliable slice than the first.
-const MAX_IMPROVEMENTS: usize = 16;
 
 /// The number of failures that end a [`Sample`].
 const SAMPLE_FAILURES: u64 = 4;
@@ -144,23 +135,15 @@ pub(super) fn shrink(search: &mut Search<'_>, failed: &FailedRun) -> bool {
 
     search.reliability = Some(ReliabilityTest { max_passes: hit.others.passes.max(1), rng });
     ddmin::faults(search);
-    if !search.is_thorough() {
-        return true;
-    }
-
-    ddmin::operations(search);
-    triggers::name_events(search);
-    cluster::fewer_clients(search);
-    settings::simplify(search);
-    cluster::fewer_nodes(search);
-    operations::rename(search);
+    search.mode.finish_slice(search);
     true
 }
 
 /// Tries recipes until one gives a reliable slice, and returns the best hit.
 fn guess(search: &mut Search<'_>, failed: &FailedRun, rng: &mut RngStream) -> Option<Hit> {
     let mut best: Option<Hit> = None;
-    let mut limit = if search.is_thorough() { MAX_GUESSES } else { MAX_QUICK_GUESSES };
+    let limits = search.mode.slice_limits();
+    let mut limit = limits.guesses;
     let mut number = 0;
     while number < limit && !search.is_stopped {
         let recipe = match &best {
@@ -176,7 +159,7 @@ fn guess(search: &mut Search<'_>, failed: &FailedRun, rng: &mut RngStream) -> Op
 
         // The search may reach its limit during the sample.
         if best.is_none() {
-            limit = if search.is_thorough() { number + MAX_IMPROVEMENTS } else { number };
+            limit = number + limits.improvements;
             search.conclude(Some(failure.clone()));
         }
 
