@@ -61,7 +61,6 @@ struct Variant {
     code: String,
     edits: Vec<Edit>,
     finds: Vec<String>,
-    server_misses: Option<String>,
     is_sample: bool,
 }
 
@@ -103,13 +102,10 @@ impl Table {
 }
 
 impl Variant {
-    /// Returns whether the table allows a sweep on `route` to have this `verdict` and these
-    /// `signatures`.
-    fn accepts(&self, route: Route, verdict: &Value, signatures: &[&str]) -> bool {
-        let may_pass =
-            self.finds.is_empty() || route == Route::Server && self.server_misses.is_some();
+    /// Returns whether the table allows a sweep to have this `verdict` and these `signatures`.
+    fn accepts(&self, verdict: &Value, signatures: &[&str]) -> bool {
         if *verdict == "pass" {
-            return may_pass;
+            return self.finds.is_empty();
         }
 
         // Any other signature may only show a mistake in the variant's code.
@@ -183,7 +179,7 @@ impl Python {
         let found: Vec<&str> = groups.filter_map(|group| group["sig"].as_str()).collect();
         let verdict = &summary["verdict"];
         println!("{} ({route:?}): {verdict} after {} runs {found:?}", variant.id, summary["run"]);
-        Ok(variant.accepts(route, verdict, &found))
+        Ok(variant.accepts(verdict, &found))
     }
 }
 
@@ -211,20 +207,16 @@ mod tests {
     }
 
     #[test]
-    fn only_a_server_may_miss_a_bug_and_only_with_a_reason() {
+    fn bug_must_fail_with_its_signature_and_a_correct_variant_must_pass() {
         let [pass, fail, unknown] = ["pass", "fail", "inconclusive"].map(Value::from);
         let correct = Variant::default();
-        assert!(correct.accepts(Route::Server, &pass, &[]));
-        assert!(!correct.accepts(Route::Server, &fail, &["spec/not-leader"]));
-        assert!(!correct.accepts(Route::Server, &unknown, &[]));
+        assert!(correct.accepts(&pass, &[]));
+        assert!(!correct.accepts(&fail, &["spec/not-leader"]));
+        assert!(!correct.accepts(&unknown, &[]));
 
         let bug = Variant { finds: vec!["spec/".to_owned()], ..Variant::default() };
-        assert!(bug.accepts(Route::Server, &fail, &["spec/not-leader"]));
-        assert!(!bug.accepts(Route::Server, &fail, &["sut/halt"]));
-        assert!(!bug.accepts(Route::Server, &pass, &[]));
-
-        let subtle = Variant { server_misses: Some("It takes messages.".to_owned()), ..bug };
-        assert!(subtle.accepts(Route::Server, &pass, &[]));
-        assert!(!subtle.accepts(Route::Subprocess, &pass, &[]));
+        assert!(bug.accepts(&fail, &["spec/not-leader"]));
+        assert!(!bug.accepts(&fail, &["sut/halt"]));
+        assert!(!bug.accepts(&pass, &[]));
     }
 }
