@@ -1,0 +1,87 @@
+//! The reach of the checks: which of them the system's events enable, and which a run has tested.
+
+use squall_trace::CheckId;
+
+use super::Checker;
+use crate::invariants::{CHECKS, durability};
+use crate::prerequisite::Prerequisite;
+use crate::tested::TestedChecks;
+use crate::violation_log::Inputs;
+
+impl Checker {
+    /// Returns the signatures that cannot be detected because the system doesn't report all of the
+    /// Raft events that they depend on.
+    pub fn undetectable_signatures(&self) -> impl Iterator<Item = String> {
+        CHECKS.iter().flat_map(move |(check, _, inputs)| {
+            let kinds = check.kinds.iter().zip(*inputs);
+            let disabled =
+                kinds.filter(move |(_, inputs)| !self.violation_log.can_rely_on(**inputs));
+            disabled.map(|((kind, _), _)| format!("{}/{kind}", check.name()))
+        })
+    }
+
+    /// Returns the name of every check and whether it was tested. A check counts as tested if
+    /// its prerequisites are in `seen` and it was able to detect at least one kind of violation.
+    #[must_use]
+    pub fn test_status_by_check(&self, mut seen: TestedChecks) -> Vec<(&'static str, bool)> {
+        for (comparison, has_happened) in [
+            (Prerequisite::StatesCompared, self.states.has_compared_entries()),
+            (Prerequisite::SnapshotCompared, self.states.has_compared_snapshot()),
+            (Prerequisite::ReplicasCompared, self.has_compared_replicas()),
+        ] {
+            if has_happened {
+                seen.mark(comparison);
+            }
+        }
+
+        let can_detect = |check| self.is_enabled(check) && !self.has_skipped_every_event(check);
+        seen.iter().map(|(check, was_fed)| (check, was_fed && can_detect(check))).collect()
+    }
+
+    /// Returns whether a check has never had the context that it needs to judge an event.
+    ///
+    /// Prerequisites don't show this, because they may occur on any node and in any order. For example,
+    /// a run may have a leader and a configuration, but no leader that had reported its configuration.
+    fn has_skipped_every_event(&self, name: &str) -> bool {
+        match CheckId::named(name) {
+            Some(CheckId::ElectionQuorum) => !self.election_quorum.has_checked(),
+            Some(CheckId::CommitQuorum) => !self.commit_quorum.has_checked(),
+            Some(CheckId::ReadFreshness | CheckId::Lease) => !self.has_matched_read,
+            _ => false,
+        }
+    }
+
+    fn is_enabled(&self, name: &str) -> bool {
+        if name == CheckId::Spec.name() && self.spec.is_disabled_by_contract() {
+            return false;
+        }
+        if name == CheckId::ElectionQuorum.name() && self.is_volatile {
+            return false;
+        }
+
+        let is_available = |inputs: &Inputs| self.violation_log.can_rely_on(*inputs);
+
+        // Lost writes are also detected from the client history alone.
+        name == CheckId::Durability.name()
+            || CHECKS.iter().any(|(check, _, inputs)| {
+                check.name() == name && (inputs.is_empty() || inputs.iter().any(is_available))
+            })
+    }
+
+    /// Returns whether the checker knows enough about the committed log to compare it with the
+    /// [`DiskContents`](squall_trace::DiskContents) at the end of the run.
+    #[must_use]
+    pub fn can_check_disks(&self) -> bool {
+        !self.is_black_box && self.violation_log.is_enabled(durability::Kind::AckedWriteLost)
+    }
+
+    /// Returns `true` if the nodes' recovered logs are enough to verify that every acknowledged
+    /// write is durable. Otherwise, clients have to read the data back after a power failure.
+    #[must_use]
+    pub fn can_verify_durability_from_logs(&self) -> bool {
+        self.can_check_disks()
+            && self.committed.last_index() > 0
+            && !self.durability.has_unindexed_write
+            && self.membership().uncertain.is_empty()
+    }
+}
