@@ -262,7 +262,8 @@ fn remove_faults_of_server(search: &mut Search<'_>) -> bool {
         groups::remove_kinds(search);
     }
 
-    let failed_run = search.failed_run.take().filter(|_| !is_aimed || search.mode.slices_aimed_runs());
+    let failed_run =
+        search.failed_run.take().filter(|_| !is_aimed || search.mode.slices_aimed_runs());
     if failed_run.is_some_and(|failed| slice::shrink(search, &failed)) {
         return true;
     }

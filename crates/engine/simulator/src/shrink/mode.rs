@@ -3,7 +3,8 @@
 use squall_trace::SystemContract;
 
 use super::{
-    DEFAULT_MAX_EVENTS, Search, cluster, ddmin, explore, operations, sensitivity, settings, tidy, triggers,
+    DEFAULT_MAX_EVENTS, Search, cluster, ddmin, explore, operations, sensitivity, settings, tidy,
+    triggers,
 };
 
 /// How much effort a search spends.
@@ -27,7 +28,11 @@ impl Mode {
     /// Chooses the mode for a system. An expensive one is only searched thoroughly if the user has raised the
     /// limit on the events.
     pub(super) fn choose(contract: &SystemContract, max_events: u64) -> Mode {
-        if contract.is_expensive && max_events <= DEFAULT_MAX_EVENTS { Mode::Quick } else { Mode::Thorough }
+        if contract.is_expensive && max_events <= DEFAULT_MAX_EVENTS {
+            Mode::Quick
+        } else {
+            Mode::Thorough
+        }
     }
 
     /// Returns whether a slice is worth its runs although the faults have been aimed already. It would only

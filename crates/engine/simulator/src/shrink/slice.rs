@@ -14,9 +14,7 @@ mod recipe;
 
 use squall_environment::{KeyedRng, RngStream, StreamKey};
 
-use super::{
-    Reproduction, Search, ShrinkCandidate, ddmin,
-};
+use super::{Reproduction, Search, ShrinkCandidate, ddmin};
 pub(super) use failed_run::FailedRun;
 use recipe::Recipe;
 

@@ -98,7 +98,15 @@ fn node_misses_a_deletion_and_many_writes_in_the_test_of_a_partition() {
     let missed =
         events[start..].iter().take_while(|event| !is_end(event)).filter_map(|event| match event {
             EventKind::Return { id, outcome, .. } if matches!(**outcome, Outcome::Ok { .. }) => {
-                Some(&report.history.find_operation(*id).unwrap().op)
+                Some(
+                    &report
+                        .history
+                        .operations
+                        .iter()
+                        .find(|operation| operation.id == *id)
+                        .unwrap()
+                        .op,
+                )
             }
             _ => None,
         });

@@ -11,6 +11,7 @@ fn examples(key: RelaxingKey) -> (&'static str, &'static str) {
     match key {
         RelaxingKey::MinNodes => ("min-nodes = 3", "min-nodes = 1"),
         RelaxingKey::MaxNodes => ("max-nodes = 3", ""),
+        RelaxingKey::MaxUnavailable => ("max-unavailable = 3", ""),
         RelaxingKey::SingleNode => ("single-node = true", "single-node = false"),
         RelaxingKey::Volatile => ("volatile = true", "volatile = false"),
         RelaxingKey::SkipsSync => ("skips-sync = true", "skips-sync = false"),
