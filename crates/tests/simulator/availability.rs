@@ -144,6 +144,37 @@ fn final_power_failure_counts_on_damaged_nodes_that_are_still_running() {
 }
 
 #[test]
+fn damage_on_every_disk_only_fails_a_node_that_hides_it() {
+    let text = "allow.data-loss = 3\nlimits.duration = '2s'\nfault = [\
+        { disk = { at = '1s', for = '1ms', target = 'all', what = 'bit-rot' } },\
+        { crash = { at = '1500ms', for = '100ms', target = 'all', how = 'kill' } }]";
+
+    let reports = [1, 2, 3].map(|seed| run(text, seed));
+    assert!(reports.iter().all(|report| report.verdict == Verdict::Pass));
+    assert!(reports.iter().any(|report| !is_tested(report, "durability")));
+
+    let buggy = format!("inject-bug = 'bitrot-as-torn-tail'\n{text}");
+    assert!((1..=3).any(|seed| !run(&buggy, seed).verdict.violations().is_empty()));
+}
+
+#[test]
+fn script_that_outlasts_the_duration_can_be_repeated_for_a_probe() {
+    // The assertion puts the final probe into a run of its own.
+    let text = "cluster.spares = 1\nlimits = { duration = '600ms', probe = 1 }\n\
+        assert = [{ count = 'k:admin.ok', at-least = 1 }]\nfault = [\
+        { reconfigure = { at = '500ms', for = '60m', add = ['n4'] } },\
+        { destroy = { when = { event = 'k:admin.ok', after = '1s' }, node = 'n1' } }]";
+
+    let mut simulations = 0;
+    let plan = plan(text, 1);
+    let examined = squall_simulator::examine(&plan, |plan| {
+        simulations += 1;
+        squall_bugs::run(plan, &mut |_| {})
+    });
+    assert_eq!((&examined.report.verdict, simulations), (&Verdict::Pass, 2));
+}
+
+#[test]
 fn durability_is_not_tested_if_no_quorum_can_read_the_writes_back() {
     let text = "limits.duration = '2s'\nfault = [\
         { destroy = { at = '1s', node = 'n1' } }, { destroy = { at = '1s', node = 'n2' } }]";
@@ -360,7 +391,11 @@ fn forced_member_takes_over_from_the_lost_nodes() {
 fn forced_membership_does_not_exempt_later_violations() {
     let text = "inject-bug = 'send-before-persist'\ndisk.sync = '20ms'\nlimits.duration = '2s'\nfault = [\n\
         { restart = { at = '1ms', for = '1ms', target = 'all', setup = { members = ['n1', 'n2'] } } }]";
-    assert_eq!(signature(&run(text, 1)), "commit-quorum/not-durable");
+    let report = run(text, 1);
+    for expected in ["spec/ack-not-durable", "commit-quorum/not-durable"] {
+        let mut found = report.verdict.violations().iter();
+        assert!(found.any(|violation| violation.signature == expected), "{expected}");
+    }
 }
 
 #[test]

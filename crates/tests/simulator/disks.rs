@@ -344,14 +344,15 @@ fn wipe_spares_last_quorum_of_shrunk_cluster() {
         let wipes = |event: &&Event| {
             matches!(event.kind, EventKind::DiskFault { what: DiskFault::Wipe, .. })
         };
-        (report.verdict == Verdict::Pass, events.iter().filter(wipes).count())
+        assert_eq!(report.verdict, Verdict::Pass);
+        events.iter().filter(wipes).count()
     };
-    assert_eq!(wiped("500ms", 1), (true, 0));
-    assert_eq!(wiped("1999ms", 1), (true, 0));
+    assert_eq!(wiped("500ms", 1), 0);
+    assert_eq!(wiped("1999ms", 1), 0);
     // A scripted change is always requested, even if it depends on a wiped node.
-    assert_eq!(wiped("3s", 1), (false, 1));
+    assert_eq!(wiped("3s", 1), 1);
     // A limit that covers a majority disables the protection.
-    assert_eq!(wiped("500ms", 2), (false, 1));
+    assert_eq!(wiped("500ms", 2), 1);
 }
 
 #[test]

@@ -152,8 +152,9 @@ fn paused_node_stops_on_resume_or_is_killed() {
 
 /// Uses the clock probe, a test system that ignores stop requests and therefore has to be killed.
 #[test]
-fn node_ignoring_stop_is_killed_after_timeout() {
-    let stop = "[[fault]]\ncrash = { at = '1s', for = '100ms', node = 'n2', how = 'stop' }";
+fn node_ignoring_stop_during_a_fault_is_killed_after_timeout() {
+    let stop = "[[fault]]\ncrash = { at = '1s', for = '100ms', node = 'n2', how = 'stop' }\n\
+                [[fault]]\npause = { at = '5500ms', for = '1s', node = 'n1' }";
     let events = super::probe::watch_for("7s", stop);
     assert_eq!((stops(&events), crashes(&events)), (vec![], vec![(6_000 * MS, CrashKind::Kill)]));
     assert_eq!(starts(&events, 2), [6_100 * MS]);
