@@ -349,10 +349,13 @@ impl Server {
         let operation = |keys: &str| format!("[[op]]\nclient = 1\noptional = true\n{keys}\n");
         let put = |key: &str, value: u64| format!("put = {{ key = '{key}', value = '1.{value}' }}");
 
-        // The cluster has formed once an operation has succeeded.
+        // The cluster has formed once an operation has needed a quorum. A read is retried until then, but
+        // it may be local, and an early write may end with an error.
+        let formation = format_duration(self.calibration.formation);
         let mut keys = self.frequent_snapshots();
         keys += &operation("at = '0s'\nget = { key = 'old' }");
-        keys += &operation(&format!("when = 'k:cluster.formed'\n{}", put("old", 1)));
+        keys += &operation(&format!("at = '0s'\n{}", put("old", 0)));
+        keys += &operation(&format!("at = '{formation}'\n{}", put("old", 1)));
 
         // The first attempts may go to the old leader, and time out.
         let length = format_duration(TIME_TO_FALL_BEHIND * timescale);

@@ -238,7 +238,7 @@ fn request_that_never_succeeds_is_a_failure_that_quotes_the_response() {
         let request = format!("{{id}}', {patterns}");
         cluster("", &[CHANGES, LEARNERS].concat().replace("promote-n{id}', ok = '404'", &request))
     };
-    let evidence = "[promote] never succeeded, and got the response `404`";
+    let evidence = "[promote] or [remove] never succeeded, and got the response `404`";
 
     assert_basic_fails(&with("ok = '200'"), "promote-learner", evidence);
     assert_basic_fails(&with("ok = '200', refused = '404'"), "promote-learner", evidence);

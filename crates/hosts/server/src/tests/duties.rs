@@ -25,7 +25,7 @@ fn learner_is_compared_if_it_shows_its_state() {
     };
 
     assert_eq!(contents(with("true")), ("Pass".into(), "contents met".into()));
-    assert_eq!(with("echo other").signature(), "convergence/diverged");
+    assert_eq!(with("{ echo other; exit; }").signature(), "convergence/diverged");
 
     let silent = ("Pass".into(), "contents not tested (no-digest) at {n4}".into());
     assert_eq!(contents(with("exit 1")), silent);
@@ -61,9 +61,11 @@ fn cluster_without_clients_needs_a_leader_if_its_events_show_the_roles() {
 
 #[test]
 fn service_that_needs_more_than_a_majority_must_declare_it() {
+    // n2 is the leader, but only n1 has the data.
     let with = |keys: &str| {
-        let loss = "fault = [{ destroy = { at = '100ms', node = 'n1' } }]";
-        run(&store(keys), 1, loss, &[THREE_NODES, SHORT_DEADLINE])
+        let loss = "fault = [{ destroy = { at = '250ms', node = 'n1' } }]";
+        let script = "[ {id} != 2 ] || echo leading in term 9; exec FIXTURE proxy {id}";
+        run(&operator::scripted(script, keys), 1, loss, &[THREE_NODES, SHORT_DEADLINE])
     };
     assert!(with("").message().contains("if it needs {n1} by design, see `max-unavailable`"));
     assert!(with("max-unavailable = 1").signature().starts_with("liveness/"));

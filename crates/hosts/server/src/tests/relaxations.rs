@@ -63,8 +63,15 @@ fn missing_events_are_reported_unless_the_server_does_not_replicate() {
     assert!(!lacks_events("single-node = true"));
     assert!(lacks_events("raft-events = ['commit']"));
 
-    let basic = "raft-events = ['recovered', 'role', 'append', 'commit', 'apply']";
-    assert_eq!(with_line(&[DELETE, APPEND, basic].concat()).describe_relaxations(), None);
+    let with_events = |more: &str| {
+        let events = format!(
+            "raft-events = ['recovered', 'role', 'vote', 'append', 'truncate', 'commit', 'apply', \
+             'snapshot_installed', 'snapshot_taken', 'compact', 'conf', {more}]"
+        );
+        with_line(&[DELETE, APPEND, &events].concat()).describe_relaxations()
+    };
+    assert_eq!(with_events("'persisted'"), None);
+    assert!(with_events("").unwrap().contains("lacks the events for election-quorum"));
 }
 
 #[test]

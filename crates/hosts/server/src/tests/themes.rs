@@ -54,7 +54,13 @@ fn tasks_run_in_every_seed_and_in_a_basic_test_if_the_state_is_observed() {
     for server in &observed {
         assert!(always_has_task(server));
         let test = parse_scenario("tasks.toml", &server.basic_test("tasks").unwrap(), &[]).unwrap();
-        assert!(test.faults.len() == 3 + 1 && test.limits.final_power_failure);
+        let kinds = test.faults.iter().map(|fault| fault.fault.kind().name());
+        let round = "task task task";
+        assert_eq!(
+            Vec::from_iter(kinds).join(" "),
+            format!("{round} thread-stall {round} crash crash")
+        );
+        assert!(test.limits.final_power_failure);
     }
 
     let unobserved = cluster("");
