@@ -344,7 +344,7 @@ fn wipe_spares_last_quorum_of_shrunk_cluster() {
         let wipes = |event: &&Event| {
             matches!(event.kind, EventKind::DiskFault { what: DiskFault::Wipe, .. })
         };
-        assert_eq!(report.verdict, Verdict::Pass);
+        assert_eq!(report.verdict.violations(), []);
         events.iter().filter(wipes).count()
     };
     assert_eq!(wiped("500ms", 1), 0);

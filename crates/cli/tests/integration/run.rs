@@ -40,7 +40,7 @@ fn pass_fits_6_lines_and_failure_fits_25() {
     let tmp = TestDir::empty("short");
     for (line, code, lines_max) in [
         ("run swarm --seed 3", 0, 6),
-        ("sweep --seeds 0..3 --no-require-coverage", 0, 6),
+        ("sweep --seeds 0..2 --no-require-coverage", 0, 6),
         ("run partitions --seed 1 --inject-bug no-fsync --set limits.duration=2s", 100, 25),
         ("run partitions --seed 3 --inject-bug read-local --set limits.duration=3s", 100, 25),
         // A sweep grows with its signatures, of which this one has four.

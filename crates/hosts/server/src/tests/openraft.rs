@@ -168,11 +168,8 @@ fn known_failures_cover_a_removal_that_blocks_elections() {
         ]\n{KNOWN_FAILURES}"
     );
 
-    // Without a client, only the pending request reveals the stall.
-    for (clients, entry) in [
-        ("1", "openraft-uncommitted-removal-blocks-elections"),
-        ("0", "openraft-uncommitted-removal-stays-pending"),
-    ] {
+    // The cluster needs a leader even if it has no client.
+    for clients in ["1", "0"] {
         let settings = [
             ("cluster.nodes", "2"),
             ("cluster.clients", clients),
@@ -181,6 +178,7 @@ fn known_failures_cover_a_removal_that_blocks_elections() {
         ];
         let run = run(&server("plain", ""), 1, &faults, &settings);
         let [violation] = run.report.verdict.violations() else { panic!("{:?}", labels(&run)) };
+        let entry = "openraft-uncommitted-removal-blocks-elections";
         assert_eq!(violation.status.known_as(), Some(entry));
     }
 }
