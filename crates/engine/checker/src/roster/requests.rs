@@ -5,7 +5,8 @@
 //!
 //! An attempt that got no reply may take effect at any time, even after a later request has succeeded.
 //! Suppose that the first attempt to remove n4 is held up in the network, a second one succeeds, and n4 is
-//! then added again. The first may still arrive, so a correct cluster can end up with or without n4.
+//! then added again. The first may still arrive, so a correct cluster can end up with or without n4. The
+//! same goes for two requests that overlap, because their replies don't show which took effect last.
 
 use squall_history::OpId;
 use squall_system::{AdminRequest, ConfChange, NodeId, NodeSet, Refusal};
@@ -121,6 +122,8 @@ pub(super) struct RequestedMembers {
     settled: Configuration,
     /// For each node, the sequence number of the event that has last settled its part.
     settled_at: PerNode<u64>,
+    /// For each node, the sequence number of the event with which that request began.
+    settling_began_at: PerNode<u64>,
     /// The nodes that were last settled by their removal.
     removed: NodeSet,
     doubts: Doubts,
@@ -231,7 +234,11 @@ impl RequestedMembers {
             _ => return,
         }
 
-        settled.into_iter().for_each(|change| self.settle(event.seq, change));
+        let began_at = request.invoked_at;
+        for change in settled {
+            self.settling_began_at[change.node()] = began_at;
+            self.settle(event.seq, change);
+        }
         self.update_doubts();
     }
 
@@ -263,7 +270,10 @@ impl RequestedMembers {
         self.requests.retain(|request| request.ended_at.is_none());
 
         self.settled = configuration;
-        all.iter().for_each(|node| self.settled_at[node] = seq);
+        for node in all.iter() {
+            self.settled_at[node] = seq;
+            self.settling_began_at[node] = seq;
+        }
         self.removed = all.difference(configuration.voters);
         self.update_doubts();
     }
@@ -288,7 +298,11 @@ impl RequestedMembers {
 
                 if after == Part::Absent {
                     doubts.removals.insert(node);
-                    if request.has_open_attempt() || is_unsettled && request.may_have_succeeded {
+                    let overlaps = before != Part::Absent
+                        && !request.was_over_at(self.settling_began_at[node]);
+                    if request.has_open_attempt()
+                        || request.may_have_succeeded && (is_unsettled || overlaps)
+                    {
                         doubts.removable.insert(node);
                     }
                 }

@@ -283,6 +283,25 @@ fn unanswered_removal_is_in_doubt_until_a_configuration_settles_it() {
 }
 
 #[test]
+fn removal_that_overlaps_an_addition_may_have_come_last() {
+    const ADD: Step = Request(ConfChange::AddVoter(NODE));
+    let mut history = History::of(&[REMOVE], false);
+    let removal = history.pending.take();
+    [ADD, Attempt, Succeed].into_iter().for_each(|step| history.take(step));
+
+    // The removal is made now, but its reply is lost.
+    history.pending = removal;
+    history.take(Attempt);
+    history.reply(removal.unwrap().0, ReplyKind::Ok);
+    history.take(TimeOut);
+    let excused = Owed::Excused(Exemption::ChangeInDoubt);
+    assert_eq!(history.roster.owes(NODE, Duty::KeepRunning), excused);
+
+    [ADD, Attempt, Succeed].into_iter().for_each(|step| history.take(step));
+    assert_eq!(history.roster.owes(NODE, Duty::KeepRunning), Owed::Yes);
+}
+
+#[test]
 fn reported_configurations_of_a_library_take_precedence_over_requests() {
     let roster = History::of(&[Commit(true), REMOVE, Attempt, Succeed], false).roster;
     assert_eq!(roster.quorums().voters, NodeSet::first_n(3));
