@@ -460,7 +460,7 @@ impl<'a> World<'a> {
     /// Arranges for `action` to be performed once `condition` is met. Only future matches at or
     /// after time `from` count.
     pub(crate) fn wait_for(&mut self, action: Action, condition: &TriggerCondition, from: Nanos) {
-        self.recorder.conditions.wait(action, condition.clone(), from, &self.recorder.coverage);
+        self.recorder.conditions.wait(action, condition, from, &self.recorder.coverage);
     }
 
     /// Returns the event that triggered an action, or [`Event::NO_CAUSE`] if none did.
@@ -511,7 +511,7 @@ impl<'a> World<'a> {
     /// Records that a fault's time is up or its `until` condition is met. Returns the event's
     /// sequence number.
     pub(crate) fn expire_fault(&mut self, fault: FaultNumber) -> u64 {
-        let is_timeout = self.recorder.conditions.cancel(Action::EndFault(fault)).is_some();
+        let is_timeout = self.recorder.conditions.cancel(Action::EndFault(fault));
         self.recorder.misses.end(fault, is_timeout);
         self.record_fault_end(self.cause_of(Action::EndFault(fault)), fault)
     }

@@ -30,6 +30,7 @@
 
 mod audit;
 
+use std::cell::OnceCell;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
@@ -105,9 +106,37 @@ impl TextPattern {
     }
 
     fn is_in(&self, line: &str) -> bool {
-        let line = normalize(line);
+        self.is_in_normalized(&normalize(line))
+    }
+
+    fn is_in_normalized(&self, line: &str) -> bool {
         let mut pieces = self.0.iter();
-        pieces.try_fold(line.as_str(), |rest, piece| Some(rest.split_once(piece)?.1)).is_some()
+        pieces.try_fold(line, |rest, piece| Some(rest.split_once(piece)?.1)).is_some()
+    }
+}
+
+/// An event that several filters test. Its text is formatted at most once, however many search it.
+#[derive(Debug)]
+pub struct Candidate<'a> {
+    event: &'a Event,
+    normalized_line: OnceCell<String>,
+}
+
+impl<'a> Candidate<'a> {
+    /// Prepares `event` for [`Query::accepts`].
+    #[must_use]
+    pub fn new(event: &'a Event) -> Self {
+        Candidate { event, normalized_line: OnceCell::new() }
+    }
+
+    /// Returns the event.
+    #[must_use]
+    pub fn event(&self) -> &'a Event {
+        self.event
+    }
+
+    fn normalized_line(&self) -> &str {
+        self.normalized_line.get_or_init(|| normalize(&format_event_line(self.event)))
     }
 }
 
@@ -166,15 +195,22 @@ impl Query {
     /// Returns `true` if `event` satisfies every condition in this filter.
     #[must_use]
     pub fn matches(&self, event: &Event) -> bool {
-        self.terms.iter().all(|term| term.test.matches(event) == term.expected)
+        self.accepts(&Candidate::new(event))
+    }
+
+    /// Returns `true` if the event of `candidate` satisfies every condition in this filter.
+    #[must_use]
+    pub fn accepts(&self, candidate: &Candidate<'_>) -> bool {
+        self.terms.iter().all(|term| term.test.matches(candidate) == term.expected)
     }
 
     /// Returns `true` if an event that has no time or sequence number yet could match once it has.
     #[must_use]
     pub fn may_match_pending(&self, event: &Event) -> bool {
+        let candidate = Candidate::new(event);
         self.terms.iter().all(|term| {
             matches!(term.test, Predicate::Number(Number::Seq | Number::Time, _))
-                || term.test.matches(event) == term.expected
+                || term.test.matches(&candidate) == term.expected
         })
     }
 
@@ -408,7 +444,8 @@ impl Range {
 }
 
 impl Predicate {
-    fn matches(&self, event: &Event) -> bool {
+    fn matches(&self, candidate: &Candidate<'_>) -> bool {
+        let event = candidate.event;
         let kind = &event.kind;
         let about = || kind.subject();
         match self {
@@ -448,7 +485,7 @@ impl Predicate {
                 range.contains(about().term.map(|term| RaftTerm(term).number()))
             }
             Predicate::Number(Number::Index, range) => range.contains(about().index),
-            Predicate::Text(text) => text.is_in(&format_event_line(event)),
+            Predicate::Text(text) => text.is_in_normalized(candidate.normalized_line()),
             Predicate::Wording(wanted) => kind
                 .violation()
                 .is_some_and(|found| Wording::of(&found.message).joined() == *wanted),

@@ -1,53 +1,30 @@
 //! Evaluation of the `when` and `until` conditions of faults and scripted operations.
+//!
+//! A long run plans thousands of faults, but they wait for only a few different things. Actions that
+//! wait for the same thing therefore share a [`Watch`], which tests each event once. The cost of an
+//! event depends on the number of different conditions, and not on the length of the run.
 
-use std::collections::VecDeque;
+mod watch;
+
+use std::collections::{BTreeMap, VecDeque};
 
 use squall_checker::CoverageTracker;
 use squall_history::OpId;
 use squall_scenario::{Trigger, TriggerCondition};
 use squall_system::{Nanos, NodeId, RaftEvent};
-use squall_trace::query::{KindPrefilter, Query};
+use squall_trace::query::{Candidate, KindPrefilter};
 use squall_trace::{Event, EventKind, MessageId};
 
 use crate::plan::FaultNumber;
+use watch::Watch;
 
 /// A scenario step, such as starting a fault, that is performed when its trigger condition is met.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum Action {
     StartFault(FaultNumber),
     EndFault(FaultNumber),
     /// Allows the scripted operation at this index to start.
     StartOperation(usize),
-}
-
-/// An action that is waiting for its trigger.
-#[derive(Debug)]
-struct PendingTrigger {
-    action: Action,
-    when: TriggerCondition,
-    /// A cheap test that rules out most events before the full filter is evaluated.
-    prefilter: KindPrefilter,
-    /// The time from which matching events count toward the trigger.
-    from: Nanos,
-    /// The number of times the trigger condition has matched so far.
-    seen: u32,
-    /// The number of times the coverage point was hit before the time `from`. These hits don't
-    /// count toward the trigger.
-    before: u32,
-}
-
-impl PendingTrigger {
-    /// Returns whether `event` is a storage call that counts toward this trigger.
-    fn matches_call(&self, event: &Event) -> bool {
-        let EventKind::StorageCall { method, .. } = &event.kind else { return false };
-        event.at >= self.from && self.when.trigger.matches_call(method)
-    }
-
-    /// Returns whether `event` counts toward this trigger, whose filter is `query`.
-    #[inline]
-    fn matches(&self, query: &Query, event: &Event) -> bool {
-        event.at >= self.from && self.prefilter.may_match(&event.kind) && query.matches(event)
-    }
 }
 
 /// An action whose trigger has fired.
@@ -104,13 +81,17 @@ impl TriggeringEvent {
 /// Tracks the pending and triggered `when` and `until` conditions of a run.
 #[derive(Debug, Default)]
 pub(crate) struct Conditions {
-    waiting: Vec<PendingTrigger>,
+    watches: Vec<Watch>,
+    /// The number of actions that have been registered, which orders those that one event triggers.
+    registered: u32,
     /// Quickly rejects events whose type cannot match any pending trigger.
     prefilter: KindPrefilter,
     /// The total number of coverage point hits at the time the conditions were last evaluated.
     hits: u64,
     triggered: VecDeque<Triggered>,
-    causes: Vec<(Action, TriggeringEvent)>,
+    causes: BTreeMap<Action, TriggeringEvent>,
+    /// The sequence number of the latest event that has triggered an action.
+    latest_cause: Option<u64>,
 }
 
 impl Conditions {
@@ -119,84 +100,53 @@ impl Conditions {
     pub(crate) fn wait(
         &mut self,
         action: Action,
-        when: TriggerCondition,
+        when: &TriggerCondition,
         from: Nanos,
         coverage: &CoverageTracker,
     ) {
-        let mut before = 0;
-        let mut prefilter = KindPrefilter::default();
-        match &when.trigger {
-            Trigger::Event(query) => {
-                prefilter.add_query(query);
+        let position = self.watches.iter().position(|watch| watch.serves(when));
+        let position = position.unwrap_or_else(|| {
+            if let Trigger::Event(query) = &when.trigger {
                 self.prefilter.add_query(query);
             }
-            Trigger::Coverage(point) => before = coverage.hit_count(*point),
-            Trigger::Call(_) => {}
-        }
+            self.watches.push(Watch::new(when, coverage));
+            self.watches.len() - 1
+        });
 
-        self.waiting.push(PendingTrigger { action, when, prefilter, from, seen: 0, before });
+        self.watches[position].add(self.registered, action, when, from);
+        self.registered += 1;
     }
 
     /// Evaluates the conditions against an event. The coverage tracker must already have observed
     /// it.
     #[inline(always)]
     pub(crate) fn observe(&mut self, event: &Event, coverage: &CoverageTracker) {
-        if !self.waiting.is_empty() {
+        if !self.watches.is_empty() {
             self.evaluate(event, coverage);
         }
     }
 
-    /// Applies two cheap tests, which rule out most events, before it counts an event.
     fn evaluate(&mut self, event: &Event, coverage: &CoverageTracker) {
+        // Most events can't match any condition.
         let hits = coverage.total_hits();
         let has_new_hits = std::mem::replace(&mut self.hits, hits) != hits;
-        let may_match = self.prefilter.may_match(&event.kind);
         let is_call = matches!(event.kind, EventKind::StorageCall { .. });
-
-        let is_affected = |waiting: &PendingTrigger| match &waiting.when.trigger {
-            Trigger::Event(query) => may_match && waiting.matches(query, event),
-            Trigger::Coverage(point) => coverage.hit_count(*point) != waiting.before + waiting.seen,
-            Trigger::Call(_) => is_call && waiting.matches_call(event),
-        };
-        if (has_new_hits || may_match || is_call) && self.waiting.iter().any(is_affected) {
-            self.count(event, coverage);
+        if !has_new_hits && !is_call && !self.prefilter.may_match(&event.kind) {
+            return;
         }
-    }
 
-    #[cold]
-    fn count(&mut self, event: &Event, coverage: &CoverageTracker) {
-        let Conditions { waiting, triggered, causes, .. } = self;
+        let candidate = Candidate::new(event);
+        let mut fired = Vec::new();
+        for watch in &mut self.watches {
+            watch.observe(&candidate, coverage, &mut fired);
+        }
 
-        // The conditions that this event has triggered and whose later repetitions must observe a
-        // cooldown.
-        let mut spaced: Vec<TriggerCondition> = Vec::new();
-        waiting.retain_mut(|waiting| {
-            let TriggerCondition { trigger, nth, after, cooldown, .. } = &waiting.when;
-            if spaced.contains(&waiting.when) {
-                waiting.from = waiting.from.max(event.at + cooldown);
-                waiting.seen = 0;
-            }
-
-            let counts = event.at >= waiting.from;
-            match trigger {
-                Trigger::Event(query) => waiting.seen += u32::from(waiting.matches(query, event)),
-                Trigger::Call(_) => waiting.seen += u32::from(waiting.matches_call(event)),
-                Trigger::Coverage(point) if counts => {
-                    waiting.seen = coverage.hit_count(*point) - waiting.before;
-                }
-                Trigger::Coverage(point) => waiting.before = coverage.hit_count(*point),
-            }
-            if waiting.seen < *nth {
-                return true;
-            }
-
-            triggered.push_back(Triggered { action: waiting.action, after: *after });
-            causes.push((waiting.action, TriggeringEvent::new(event)));
-            if *cooldown > 0 {
-                spaced.push(waiting.when.clone());
-            }
-            false
-        });
+        fired.sort_by_key(|(order, _)| *order);
+        for (_, triggered) in fired {
+            self.triggered.push_back(triggered);
+            self.causes.entry(triggered.action).or_insert(TriggeringEvent::new(event));
+            self.latest_cause = Some(event.seq);
+        }
     }
 
     /// Removes and returns the next triggered action.
@@ -207,24 +157,24 @@ impl Conditions {
 
     /// Returns `true` if the event `seq` is the latest one that has triggered an action.
     pub(crate) fn is_latest_trigger(&self, seq: u64) -> bool {
-        self.causes.last().is_some_and(|(_, event)| event.seq == seq)
+        self.latest_cause == Some(seq)
     }
 
     /// Returns the event that triggered an action, if any.
     pub(crate) fn triggering_event(&self, action: Action) -> Option<TriggeringEvent> {
-        self.causes.iter().find(|(known, _)| *known == action).map(|(_, event)| *event)
+        self.causes.get(&action).copied()
     }
 
-    /// Stops waiting for an action's trigger. Returns the number of matches so far, or `None` if
-    /// the action was not waiting.
-    pub(crate) fn cancel(&mut self, action: Action) -> Option<u32> {
-        let position = self.waiting.iter().position(|waiting| waiting.action == action)?;
-        Some(self.waiting.remove(position).seen)
+    /// Stops waiting for an action's trigger. Returns `false` if the action was not waiting.
+    pub(crate) fn cancel(&mut self, action: Action) -> bool {
+        self.watches.iter_mut().any(|watch| watch.remove(action))
     }
 
     /// Removes and returns the actions that were never triggered, each with the number of times its
     /// condition matched.
-    pub(crate) fn end_fault_phase(&mut self) -> impl Iterator<Item = (Action, u32)> {
-        std::mem::take(&mut self.waiting).into_iter().map(|waiting| (waiting.action, waiting.seen))
+    pub(crate) fn end_fault_phase(&mut self) -> impl Iterator<Item = (Action, u32)> + use<> {
+        let watches = std::mem::take(&mut self.watches);
+        let waiting = BTreeMap::from_iter(watches.iter().flat_map(Watch::waiting));
+        waiting.into_values()
     }
 }

@@ -13,7 +13,7 @@ use squall_system::{
     EffectKind, EntryKind, MessageKind, Nanos, NodeSet, RaftEvent, RaftEventKinds, ReadPath, Role,
 };
 
-use super::{KIND_NAMES, Number, Predicate, Query, QueryError};
+use super::{Candidate, KIND_NAMES, Number, Predicate, Query, QueryError};
 use crate::event::{CrashKind, Event, EventKind, Phase};
 use crate::subject::FaultId;
 use crate::text::{describe_event, format_time};
@@ -214,7 +214,7 @@ fn is_satisfiable(test: &Predicate, event: &Event) -> bool {
     match test {
         Predicate::Number(Number::Term, _) => event.kind.subject().term.is_some(),
         Predicate::Number(Number::Index, _) => event.kind.subject().index.is_some(),
-        _ => test.matches(event),
+        _ => test.matches(&Candidate::new(event)),
     }
 }
 
