@@ -22,6 +22,9 @@ const PAGE_HEADER: &str = include_str!("html/before.html");
 /// The number of new failures whose details are expanded initially.
 const MAX_EXPANDED: usize = 3;
 
+/// The most seeds that are listed under one message. The results have all of them.
+const MAX_LISTED_SEEDS: usize = 200;
+
 /// Renders the summary as an HTML page.
 #[must_use]
 pub fn render_html(summary: &SweepSummary) -> String {
@@ -199,7 +202,7 @@ fn all_runs(group: &FailureGroup) -> String {
 /// Renders the seeds of each scenario that have a message, followed by that message.
 fn seeds_with_message(group: &MessageGroup) -> String {
     let mut seeds: BTreeMap<&str, Vec<String>> = BTreeMap::new();
-    for run in &group.runs {
+    for run in group.runs.iter().take(MAX_LISTED_SEEDS) {
         seeds.entry(&run.scenario).or_default().push(run.seed.to_string());
     }
 
@@ -207,6 +210,10 @@ fn seeds_with_message(group: &MessageGroup) -> String {
     for (scenario, seeds) in seeds {
         let noun = if seeds.len() == 1 { "seed" } else { "seeds" };
         scenarios.push(format!("{scenario} {noun} {}", seeds.join(", ")));
+    }
+    if group.runs.len() > MAX_LISTED_SEEDS {
+        let more = format_thousands((group.runs.len() - MAX_LISTED_SEEDS) as u64);
+        scenarios.push(format!("and {more} more"));
     }
     format!("<dt>{}<dd>{}\n", escape(&scenarios.join("; ")), escape(&group.message))
 }

@@ -6,7 +6,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use squall_scenario::{Evidence, Requirement, Scenario};
-use squall_trace::{CoveragePoint, Histogram, Question, Status, Tally, TestVerdict};
+use squall_trace::{CoveragePoint, Histogram, Question, Signature, Status, Tally, TestVerdict};
 
 use crate::caveats;
 use crate::format::format_count;
@@ -20,7 +20,7 @@ use crate::summary::{
     ScenarioSummary, SetupErrorGroup, SweepSummary,
 };
 use crate::text::format_reproduce_command;
-use crate::triage::group_violations;
+use crate::triage::Triage;
 
 /// The part of a manifest that a summary covers.
 #[derive(Clone, Debug)]
@@ -97,6 +97,47 @@ fn scenarios_without_result(
     names
 }
 
+/// The results of one scenario's chunks.
+#[derive(Default)]
+struct ScenarioTotals {
+    /// The sum of the records. A run that has only failed is left out, because there may be millions.
+    sum: ChunkRecord,
+    /// The number of finished runs by the status of their first violation, which is new if any of
+    /// them is.
+    by_status: BTreeMap<Status, u64>,
+    /// The number of runs that match each known failure, by name.
+    by_known_failure: BTreeMap<String, u64>,
+    signatures: BTreeSet<Signature>,
+}
+
+impl ScenarioTotals {
+    fn add(&mut self, mut record: ChunkRecord) {
+        for run in &record.runs {
+            if let Some(first) = run.violations.first().filter(|_| !run.is_unfinished()) {
+                *self.by_status.entry(first.status.clone()).or_default() += 1;
+            }
+
+            let known = run.violations.iter().filter_map(|violation| violation.status.known_as());
+            for name in BTreeSet::from_iter(known) {
+                *self.by_known_failure.entry(name.to_owned()).or_default() += 1;
+            }
+            self.signatures.extend(run.violations.iter().map(|violation| violation.sig.clone()));
+        }
+
+        record.runs.retain(|run| {
+            run.violations.is_empty()
+                || run.reason.is_some()
+                || run.is_unfinished()
+                || run.verdict == TestVerdict::Nondeterministic
+        });
+        self.sum.append(record);
+    }
+
+    fn count_runs(&self, is_counted: fn(&Status) -> bool) -> u64 {
+        self.by_status.iter().filter(|(status, _)| is_counted(status)).map(|(_, runs)| runs).sum()
+    }
+}
+
 /// Summarizes the results that exist for the `requested` chunks.
 fn summarize(
     set: &RecordSet<'_>,
@@ -105,18 +146,21 @@ fn summarize(
 ) -> SweepSummary {
     let manifest = set.manifest();
 
-    let mut sums = vec![ChunkRecord::default(); manifest.scenarios.len()];
+    let mut totals = Vec::from_iter(manifest.scenarios.iter().map(|_| ScenarioTotals::default()));
+    let mut triage = Triage::new(manifest, has_trace);
     for record in requested.iter().filter_map(|chunk| set.get(*chunk)) {
         let work = manifest.chunk_spec(record.footer.chunk).expect("the chunk is in the manifest");
-        sums[work.scenario].append(record);
+        record.runs.iter().for_each(|run| triage.add(run));
+        totals[work.scenario].add(record);
     }
 
+    let sums = Vec::from_iter(totals.iter().map(|totals| &totals.sum));
     let records: Vec<&RunRecord> = sums.iter().flat_map(|sum| &sum.runs).collect();
     let scenarios: Vec<ScenarioSummary> = manifest
         .scenarios
         .iter()
-        .zip(&sums)
-        .map(|(planned, sum)| summarize_scenario(planned, sum))
+        .zip(&totals)
+        .map(|(planned, totals)| summarize_scenario(planned, totals))
         .collect();
 
     let reached = sums.iter().flat_map(|sum| &sum.footer.functions).copied().collect();
@@ -147,12 +191,12 @@ fn summarize(
         fail: total(|scenario| scenario.fail),
         expected: total(|scenario| scenario.expected),
         known: total(|scenario| scenario.known),
-        known_failures: count_known_failures(manifest, &records),
+        known_failures: count_known_failures(manifest, &totals),
         inconclusive: total(|scenario| scenario.inconclusive),
         repeated: sums.iter().map(|sum| sum.footer.repeated).sum(),
         differed: sums.iter().map(|sum| sum.footer.differed).sum(),
         digest: scenarios.iter().fold("0".repeat(16), |sum, one| add_digests(&sum, &one.digest)),
-        signatures: group_violations(manifest, &records, has_trace),
+        signatures: triage.groups(),
         inconclusive_groups: group_inconclusive(manifest, &records),
         setup_errors: group_setup_errors(manifest, &records, has_trace),
         nondeterminism: nondeterminism(set, requested, &records),
@@ -205,12 +249,13 @@ impl SweepSummary {
 }
 
 /// Builds a scenario's summary from the combined results of all its chunks.
-fn summarize_scenario(planned: &ManifestScenario, sum: &ChunkRecord) -> ScenarioSummary {
+fn summarize_scenario(planned: &ManifestScenario, totals: &ScenarioTotals) -> ScenarioSummary {
     let scenario = planned.parse().expect("the manifest's scenarios were validated");
+    let sum = &totals.sum;
     let footer = &sum.footer;
 
     // A scenario without a run is reported as such, and not for each thing that it requires.
-    let mut unmet = scenario.unmet_requirements(&evidence(sum));
+    let mut unmet = scenario.unmet_requirements(&evidence(totals));
     if footer.run == 0 {
         unmet.clear();
     }
@@ -227,9 +272,9 @@ fn summarize_scenario(planned: &ManifestScenario, sum: &ChunkRecord) -> Scenario
         fails: scenario.expect.must_fail,
         run: footer.run,
         pass: footer.pass,
-        fail: count_runs(sum, |status| *status == Status::New),
-        expected: count_runs(sum, |status| *status == Status::Expected),
-        known: count_runs(sum, |status| status.known_as().is_some()),
+        fail: totals.count_runs(|status| *status == Status::New),
+        expected: totals.count_runs(|status| *status == Status::Expected),
+        known: totals.count_runs(|status| status.known_as().is_some()),
         missed: missed_failure(&planned.name, sum, &unmet),
         inconclusive: footer.inconclusive,
         invalid: sum.runs.iter().filter(|run| run.verdict == TestVerdict::Invalid).count() as u64,
@@ -252,18 +297,11 @@ fn summarize_scenario(planned: &ManifestScenario, sum: &ChunkRecord) -> Scenario
     }
 }
 
-/// Counts runs by the status of their first violation, which is new if any of them is.
-fn count_runs(sum: &ChunkRecord, is_counted: fn(&Status) -> bool) -> u64 {
-    let finished = sum.runs.iter().filter(|run| !run.is_unfinished());
-    let first_violations = finished.filter_map(|run| run.violations.first());
-    first_violations.filter(|violation| is_counted(&violation.status)).count() as u64
-}
-
 /// Returns the results of a scenario's runs that its expectations refer to.
-fn evidence(sum: &ChunkRecord) -> Evidence {
+fn evidence(ScenarioTotals { sum, signatures, .. }: &ScenarioTotals) -> Evidence {
     let mut evidence = Evidence::default();
-    for violation in sum.runs.iter().flat_map(|run| &run.violations) {
-        evidence.add_violation(&violation.sig);
+    for signature in signatures {
+        evidence.add_violation(signature);
     }
     for point in sum.footer.coverage.keys().filter_map(|name| CoveragePoint::from_name(name)) {
         evidence.add_coverage(point);
@@ -375,7 +413,7 @@ fn to_ranges(numbers: &BTreeSet<u64>) -> Vec<(u64, u64)> {
 /// Counts the runs that match each entry in the manifest's list of known failures.
 fn count_known_failures(
     manifest: &SweepManifest,
-    records: &[&RunRecord],
+    totals: &[ScenarioTotals],
 ) -> Vec<KnownFailureCount> {
     let mut counts: Vec<KnownFailureCount> = Vec::new();
     let scenarios = manifest.scenarios.iter().flat_map(ManifestScenario::parse);
@@ -384,11 +422,9 @@ fn count_known_failures(
             continue;
         }
 
-        let runs = records.iter().filter(|run| {
-            run.violations.iter().any(|violation| violation.status.known_as() == Some(&entry.name))
-        });
+        let runs = totals.iter().filter_map(|totals| totals.by_known_failure.get(&entry.name));
         counts.push(KnownFailureCount {
-            runs: runs.count() as u64,
+            runs: runs.sum(),
             hides_other_bugs: entry.is_broad(),
             name: entry.name,
             reason: entry.reason,

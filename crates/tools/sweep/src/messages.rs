@@ -3,9 +3,9 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use squall_trace::Wording;
+use squall_trace::{Status, Wording};
 
-use crate::format::format_thousands;
+use crate::format::{format_count, format_thousands};
 use crate::summary::{FailureGroup, MessageGroup};
 
 /// Collects the `messages` that differ only in their numbers, starting with those of the most runs.
@@ -36,6 +36,11 @@ pub(crate) fn count_messages(groups: &[&FailureGroup]) -> String {
     let different = BTreeSet::from_iter(messages.clone().map(|group| &group.message)).len();
     let wordings = similar_messages(messages).len();
 
+    // The messages of a tolerated failure are only kept apart from their numbers.
+    if groups.iter().any(|group| group.status != Status::New) {
+        let count = format_count(wordings as u64, "message", "different messages");
+        return format!("{count} apart from numbers");
+    }
     if different == 1 {
         return "the same message".to_owned();
     }

@@ -197,6 +197,7 @@ pub struct FailureGroup {
     /// Up to four of the runs, with the lowest seeds.
     pub examples: Vec<RunId>,
     /// Every run, under the message of its first such violation. The most frequent message is first.
+    /// For a known or expected failure, messages that only differ in their numbers count as one.
     #[serde(default)]
     pub messages: Vec<MessageGroup>,
     /// The run that is likely the easiest to debug, because the fewest other violations and the least

@@ -14,7 +14,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use squall_trace::text::shell_quote;
-use squall_trace::{CheckCategory, Circumstance, Signature, Status};
+use squall_trace::{CheckCategory, Circumstance, Signature, Status, Wording};
 
 use crate::manifest::SweepManifest;
 use crate::run_record::{RunId, RunRecord, ViolationRecord};
@@ -26,49 +26,136 @@ const MAX_NAME_CHARS: usize = 44;
 
 /// The first violation of one run that has a certain label, status and wording.
 struct Occurrence<'a> {
-    run: &'a RunRecord,
     violation: &'a ViolationRecord,
     position: usize,
     /// The labels of the new violations that the run had before.
     earlier: BTreeSet<String>,
 }
 
-/// Groups the violations of `runs` by label and status, in the order in which reports list them.
+/// The violations of a sweep's runs, by status and label.
 ///
-/// A sweep saves the trace of a signature's first run at once, and that of its best example at the
-/// end. If it has stopped before that, a run that `has_trace` serves as the example instead.
-pub(crate) fn group_violations(
-    manifest: &SweepManifest,
-    runs: &[&RunRecord],
-    has_trace: &dyn Fn(&RunId) -> bool,
-) -> Vec<FailureGroup> {
-    let best = group_with_examples(manifest, runs, &|_| true);
-    if groups_to_trace(&best).iter().all(|group| has_trace(&group.earliest)) {
-        return best;
-    }
-    group_with_examples(manifest, runs, has_trace)
+/// Runs are added one at a time, and only the examples are kept whole, because most of a long
+/// sweep's runs may have a known failure.
+pub(crate) struct Triage<'a> {
+    manifest: &'a SweepManifest,
+    has_trace: &'a dyn Fn(&RunId) -> bool,
+    tallies: BTreeMap<(Status, String), Tally>,
 }
 
-/// Groups the violations of `runs`. The example of each group is a run that `is_preferred`, if
-/// possible.
-fn group_with_examples(
-    manifest: &SweepManifest,
-    runs: &[&RunRecord],
-    is_preferred: &dyn Fn(&RunId) -> bool,
-) -> Vec<FailureGroup> {
-    let mut by_signature: BTreeMap<_, Vec<Occurrence<'_>>> = BTreeMap::new();
-    for occurrence in runs.iter().flat_map(|run| occurrences(run)) {
-        let violation = occurrence.violation;
-        by_signature.entry((&violation.status, violation.label())).or_default().push(occurrence);
+impl<'a> Triage<'a> {
+    /// Creates an empty triage. `has_trace` tells whether a run's trace has been saved.
+    pub(crate) fn new(manifest: &'a SweepManifest, has_trace: &'a dyn Fn(&RunId) -> bool) -> Self {
+        Triage { manifest, has_trace, tallies: BTreeMap::new() }
     }
 
+    /// Adds the violations of a run.
+    pub(crate) fn add(&mut self, run: &RunRecord) {
+        let has_trace = (self.has_trace)(&run.run_id());
+        for occurrence in occurrences(run) {
+            let key = (occurrence.violation.status.clone(), occurrence.violation.label());
+            let tally = self.tallies.entry(key).or_insert_with(|| Tally::new(run, &occurrence));
+            tally.add(run, &occurrence, has_trace);
+        }
+    }
+
+    /// Returns the groups, in the order in which reports list them.
+    ///
+    /// A sweep saves the trace of a signature's first run at once, and that of its best example at
+    /// the end. If it has stopped before that, a run that has a trace serves as the example instead.
+    pub(crate) fn groups(&self) -> Vec<FailureGroup> {
+        let best = self.groups_with(|tally| &tally.best);
+        if groups_to_trace(&best).iter().all(|group| (self.has_trace)(&group.earliest)) {
+            return best;
+        }
+        drop(best);
+        self.groups_with(|tally| tally.best_traced.as_ref().unwrap_or(&tally.best))
+    }
+
+    fn groups_with(&self, example: fn(&Tally) -> &Example) -> Vec<FailureGroup> {
+        let summarize = |tally| (group(self.manifest, tally, example(tally)), &tally.earlier);
+        arrange(self.tallies.values().map(summarize).collect())
+    }
+}
+
+/// A run that may serve as the example of a group, with the position of its violation.
+struct Example {
+    run: RunRecord,
+    position: usize,
+}
+
+impl Example {
+    /// Returns a key that sorts the run that is easiest to debug first.
+    fn rank(run: &RunRecord, position: usize) -> (usize, u64, RunId) {
+        (position, run.violations[position].t.unwrap_or(u64::MAX), run.run_id())
+    }
+
+    fn is_worse_than(&self, run: &RunRecord, position: usize) -> bool {
+        Example::rank(run, position) < Example::rank(&self.run, self.position)
+    }
+}
+
+/// The occurrences so far of one label and status.
+struct Tally {
+    best: Example,
+    /// The best example among the runs whose traces have been saved.
+    best_traced: Option<Example>,
+    /// The labels that came before every occurrence.
+    earlier: BTreeSet<String>,
+    /// The runs, by the part of their message that tells them apart.
+    messages: BTreeMap<String, MessageGroup>,
+}
+
+impl Tally {
+    fn new(run: &RunRecord, first: &Occurrence<'_>) -> Self {
+        Tally {
+            best: Example { run: run.clone(), position: first.position },
+            best_traced: None,
+            earlier: first.earlier.clone(),
+            messages: BTreeMap::new(),
+        }
+    }
+
+    fn add(&mut self, run: &RunRecord, occurrence: &Occurrence<'_>, has_trace: bool) {
+        let Occurrence { violation, position, earlier } = occurrence;
+        self.earlier.retain(|label| earlier.contains(label));
+
+        let example = || Example { run: run.clone(), position: *position };
+        let is_improved = |best: &Example| best.is_worse_than(run, *position);
+        if is_improved(&self.best) {
+            self.best = example();
+        }
+        if has_trace && self.best_traced.as_ref().is_none_or(is_improved) {
+            self.best_traced = Some(example());
+        }
+
+        // Nearly every message has its own times and indexes. Those of a tolerated failure aren't
+        // worth keeping, so the first message with each wording stands for the others.
+        let message = violation.message.replace(char::is_control, " ");
+        let key = match violation.status {
+            Status::New => message.clone(),
+            Status::Known(_) | Status::Expected => Wording::of(&message).to_filter(),
+        };
+        let group = self.messages.entry(key).or_insert(MessageGroup { message, runs: Vec::new() });
+        group.runs.push(run.run_id());
+    }
+
+    /// Returns the runs by message, starting with the most frequent message.
+    fn message_groups(&self) -> Vec<MessageGroup> {
+        let mut groups = Vec::from_iter(self.messages.values().cloned());
+        for group in &mut groups {
+            group.runs.sort();
+            group.runs.dedup();
+        }
+        groups.sort_by_cached_key(|group| (Reverse(group.runs.len()), group.runs[0].clone()));
+        groups
+    }
+}
+
+/// Orders and nests the `groups`. Each comes with the labels that have always preceded it.
+fn arrange(mut groups: Vec<(FailureGroup, &BTreeSet<String>)>) -> Vec<FailureGroup> {
     // Order the new groups by severity, by whether they ever lead a run, and by frequency. The others
     // stay in alphabetical order, so that all shards agree on the first signature of a known failure,
     // which is the one that gets a trace.
-    let mut groups: Vec<_> = by_signature
-        .values()
-        .map(|all| (group(manifest, all, is_preferred), always_earlier(all)))
-        .collect();
     groups.sort_by_key(|(group, _)| {
         let rank = (severity(group), group.position > 0, Reverse(group.seeds));
         (group.status.clone(), (group.status == Status::New).then_some(rank))
@@ -110,38 +197,22 @@ fn occurrences(run: &RunRecord) -> Vec<Occurrence<'_>> {
         if seen.insert((&violation.status, violation.label(), wording)) {
             let labels = by_time.iter().map(|other| other.label());
             let earlier = labels.take_while(|label| *label != violation.label()).collect();
-            occurrences.push(Occurrence { run, violation, position, earlier });
+            occurrences.push(Occurrence { violation, position, earlier });
         }
     }
     occurrences
 }
 
-/// Returns the signatures that came before every one of the `occurrences`.
-fn always_earlier(occurrences: &[Occurrence<'_>]) -> BTreeSet<String> {
-    let mut earlier = occurrences[0].earlier.clone();
-    earlier.retain(|signature| occurrences.iter().all(|one| one.earlier.contains(signature)));
-    earlier
-}
-
-/// Summarizes the `occurrences` of one label and status.
-fn group(
-    manifest: &SweepManifest,
-    occurrences: &[Occurrence<'_>],
-    is_preferred: &dyn Fn(&RunId) -> bool,
-) -> FailureGroup {
-    let runs = BTreeSet::from_iter(occurrences.iter().map(|one| one.run.run_id()));
+/// Summarizes the `tally` of one label and status.
+fn group(manifest: &SweepManifest, tally: &Tally, example: &Example) -> FailureGroup {
+    let runs = BTreeSet::from_iter(tally.messages.values().flat_map(|group| &group.runs));
     let mut scenarios: BTreeMap<String, u64> = BTreeMap::new();
     for run in &runs {
         *scenarios.entry(run.scenario.clone()).or_default() += 1;
     }
 
-    let Occurrence { run, violation, position, .. } = occurrences
-        .iter()
-        .min_by_key(|one| {
-            let id = one.run.run_id();
-            (!is_preferred(&id), one.position, one.violation.t.unwrap_or(u64::MAX), id)
-        })
-        .expect("a group has at least one run");
+    let Example { run, position } = example;
+    let violation = &run.violations[*position];
     let earliest = run.run_id();
 
     // A signature selects the first violation that has it, which may belong to another group.
@@ -162,8 +233,8 @@ fn group(
         seeds: runs.len() as u64,
         scenarios,
         after: None,
-        examples: runs.into_iter().take(MAX_EXAMPLE_RUNS).collect(),
-        messages: group_messages(occurrences),
+        examples: runs.into_iter().take(MAX_EXAMPLE_RUNS).cloned().collect(),
+        messages: tally.message_groups(),
         hash: run.hash.clone(),
         position: *position,
         selector,
@@ -178,22 +249,6 @@ fn group(
         report: None,
         case: None,
     }
-}
-
-/// Groups the runs of the `occurrences` by their messages, starting with the most frequent one.
-fn group_messages(occurrences: &[Occurrence<'_>]) -> Vec<MessageGroup> {
-    let mut by_message: BTreeMap<String, BTreeSet<RunId>> = BTreeMap::new();
-    for Occurrence { run, violation, .. } in occurrences {
-        let message = violation.message.replace(char::is_control, " ");
-        by_message.entry(message).or_default().insert(run.run_id());
-    }
-
-    let mut groups = Vec::new();
-    for (message, runs) in by_message {
-        groups.push(MessageGroup { message, runs: Vec::from_iter(runs) });
-    }
-    groups.sort_by_key(|group| (Reverse(group.runs.len()), group.runs[0].clone()));
-    groups
 }
 
 fn is_wrong_data(signature: &Signature) -> bool {
