@@ -102,6 +102,7 @@ pub struct ViolationRecord {
     /// The sequence numbers of the events that prove the violation.
     pub core: Vec<u64>,
     /// The events that led to the violation, one per line. At most the first violation has them.
+    /// A sweep may leave them out, except for the examples in its summary.
     pub explanation: Vec<String>,
 }
 

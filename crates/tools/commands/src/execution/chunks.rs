@@ -1,7 +1,7 @@
 //! Runs the seeds of a sweep's chunks in a worker process, and summarizes their results.
 
 use std::cell::RefCell;
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::process::{Command, abort};
@@ -37,7 +37,7 @@ use crate::printing::format;
 use crate::printing::output::CommandError;
 use crate::storage::failures::{FailureFiles, UnsavedTrace};
 use crate::storage::saved_runs;
-use crate::storage::sweep_traces::{difference_marker, page_name, trace_name};
+use crate::storage::sweep_traces::{self, difference_marker, page_name, trace_name};
 
 /// Checks that the configuration of the system under test for a scenario hasn't changed since the
 /// sweep manifest was created.
@@ -86,6 +86,8 @@ pub(crate) struct ChunkRunner<'a> {
     manifest: SweepManifest,
     scenarios: Vec<LoadedScenario>,
     fault: WorkerFault,
+    /// The labels of the new violations that this worker has reported.
+    reported: RefCell<BTreeSet<String>>,
 }
 
 impl<'a> ChunkRunner<'a> {
@@ -103,11 +105,12 @@ impl<'a> ChunkRunner<'a> {
             fault: WorkerFault::parse(manifest.worker_fault.as_deref())
                 .map_err(CommandError::bad_input)?,
             manifest,
+            reported: RefCell::default(),
         })
     }
 
-    /// Runs the requested seeds until their time is up or one has a new failure, and announces each
-    /// to the `parent`.
+    /// Runs the requested seeds until their time is up or one has a new kind of failure, and announces
+    /// each to the `parent`.
     pub(crate) fn run_seeds(
         &self,
         seeds: SeedsRequest,
@@ -138,16 +141,23 @@ impl<'a> ChunkRunner<'a> {
                 (parent.send)(Reply::Record(sent.to_json_lines()));
                 self.verify(&planned, &mut run)?;
             }
+            let has_news = run.record.as_ref().is_some_and(|run| self.note_failures(run));
             record.push_run(run);
 
-            let has_failed =
-                record.runs.last().is_some_and(|run| run.new_violations().next().is_some());
-            if has_failed || started.elapsed() >= time_limit {
+            if has_news || started.elapsed() >= time_limit {
                 break;
             }
         }
 
         Ok(record)
+    }
+
+    /// Remembers the new violations of `run`, and returns whether it is the first with one of them.
+    fn note_failures(&self, run: &RunRecord) -> bool {
+        let mut reported = self.reported.borrow_mut();
+        let before = reported.len();
+        reported.extend(run.new_violations().map(|violation| violation.label()));
+        reported.len() > before
     }
 
     /// Repeats a failed run, and saves its trace and its reports. Returns whether it had the same
@@ -172,8 +182,14 @@ impl<'a> ChunkRunner<'a> {
         let files = FailureFiles { trace: directory.join(trace_name(run)), pages };
         let reproduce = format_reproduce_command(&self.manifest, &run.scenario, run.seed);
         let expected = (*hash, signature.as_ref());
-        let is_same = UnsavedTrace::rerun(&planned, expected)
-            .is_some_and(|unsaved| unsaved.save(expected.0, Some(files), &reproduce).is_same);
+        let saved = UnsavedTrace::rerun(&planned, expected)
+            .map(|unsaved| unsaved.save(expected.0, Some(files), &reproduce));
+        if let Some(saved) = &saved
+            && signature.is_some()
+        {
+            sweep_traces::save_explanation(directory, run, &saved.explanation.lines());
+        }
+        let is_same = saved.is_some_and(|saved| saved.is_same);
 
         // The host can cause a setup error, so a rerun without it doesn't show nondeterminism.
         if !is_same && signature.is_none() {
@@ -250,9 +266,8 @@ impl<'a> ChunkRunner<'a> {
     /// Returns whether to check the determinism of the seed at `index` in the manifest, which is in
     /// `chunk`.
     ///
-    /// Besides the seeds that `--verify` selects, a new failure is rerun, which also yields its
-    /// explanation. For a separate program, that would take too long, so only the few runs whose
-    /// traces are saved are verified.
+    /// A failure is no reason to, because a young project has mostly those. The few runs whose
+    /// traces are saved are verified then.
     fn needs_rerun(&self, run: &RunTotals, chunk: u64, index: u64) -> bool {
         let (Some(record), Some(_)) = (&run.record, run.hash) else { return false };
 
@@ -267,9 +282,7 @@ impl<'a> ChunkRunner<'a> {
             return false;
         }
 
-        let is_new = record.new_violations().next().is_some();
         self.manifest.verify.should_verify(index)
-            || (is_new && !self.manifest.tests_external_program())
     }
 
     /// Repeats a run in a fresh process, and adds the result to its record.
@@ -440,8 +453,6 @@ impl WorkerFault {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use super::*;
 
     /// Returns the signatures of a run of the demo system, and those that any of its prefixes has.

@@ -1,9 +1,14 @@
-//! The names of the traces and HTML reports in a sweep's results directory.
+//! The traces, HTML reports and explanations in a sweep's results directory.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use squall_scenario::text_file;
 use squall_sweep::RunId;
+use squall_trace::text::escape_controls;
+
+use crate::input::trust::open_regular;
+use crate::storage::saved_runs;
 
 /// The subdirectory of the results directory that holds the files.
 pub(crate) const DIRECTORY: &str = "traces";
@@ -20,6 +25,32 @@ pub(crate) fn page_name(RunId { scenario, seed }: &RunId, position: usize) -> St
         0 => format!("{DIRECTORY}/{scenario}-{seed}.html"),
         _ => format!("{DIRECTORY}/{scenario}-{seed}.{position}.html"),
     }
+}
+
+/// Returns the relative path of the text that explains a run's first violation.
+fn explanation_name(run: &RunId) -> String {
+    format!("{DIRECTORY}/{}-{}.txt", run.scenario, run.seed)
+}
+
+/// Saves the `lines` that explain the first violation of a run in a `results` directory, so that a
+/// merged or resumed sweep has them too. A file that can't be written is only a warning.
+pub(crate) fn save_explanation(results: &Path, run: &RunId, lines: &[String]) {
+    let path = results.join(explanation_name(run));
+    let written = saved_runs::write_atomically(&path, |out| writeln!(out, "{}", lines.join("\n")));
+    if let Err(error) = written {
+        error.warn();
+    }
+}
+
+/// Returns the [saved explanation](save_explanation) of a run, if a `results` directory has one.
+pub(crate) fn read_explanation(results: &Path, run: &RunId) -> Option<Vec<String>> {
+    const MAX_BYTES: usize = 1 << 20;
+
+    // The text goes into reports, so a link must not lead to one of the user's other files.
+    let path = results.join(explanation_name(run));
+    squall::internal::recording::refuse_links(&path, 1).ok()?;
+    let text = text_file::read(open_regular(&path).ok()?, MAX_BYTES).ok()?;
+    Some(text.lines().map(escape_controls).collect())
 }
 
 /// Returns the relative path of the empty file which records that a run differed when it was repeated

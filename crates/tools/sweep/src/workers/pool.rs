@@ -3,7 +3,7 @@
 //! # Turns
 //!
 //! A sweep may be stopped at any moment, and a chunk can take many minutes. So a worker doesn't run a
-//! whole chunk at once, but takes a *turn* at it. The turn ends after about a second, or at a new
+//! whole chunk at once, but takes a *turn* at it. The turn ends after about a second, or at a new kind of
 //! failure. The worker then reports its results, and the chunk goes back into the queue, behind one
 //! chunk of every other scenario. A scenario's first turn is a single seed.
 //!

@@ -54,7 +54,7 @@ pub struct SeedsRequest {
     /// The index after the last seed to run.
     pub to: u64,
     /// The wall-clock time after which the worker starts no further seed. The first seed always
-    /// runs, and one with a new failure is always the last.
+    /// runs, and one with a failure that the worker hasn't had before is always the last.
     pub time_limit: Duration,
 }
 

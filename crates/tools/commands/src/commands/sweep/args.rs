@@ -37,7 +37,7 @@ pub(crate) struct ManifestContentArgs {
     #[arg(long, value_name = "S")]
     pub(crate) chunk: Option<u64>,
     /// Which seeds to rerun in a fresh process to check determinism: sample (1 in 100), all or
-    /// none. Each new failure is rerun in any case.
+    /// none. A run whose trace is saved is rerun in any case.
     #[arg(long, value_name = "WHICH", default_value = "sample", hide_possible_values = true)]
     pub(crate) verify: VerifyArg,
     /// Make the workers misbehave on one seed, to test the sweep itself. HOW is abort, kill, hang,

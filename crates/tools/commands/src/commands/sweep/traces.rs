@@ -251,6 +251,10 @@ pub(super) fn attach(directories: &[PathBuf], summary: &mut SweepSummary) {
             group.trace = Some(trace);
             group.report = directories[0].join(&page).is_file().then_some(page);
         }
+        if group.status == Status::New && group.position == 0 && group.explanation.is_empty() {
+            let read = |results: &PathBuf| sweep_traces::read_explanation(results, &group.earliest);
+            group.explanation = directories.iter().find_map(read).unwrap_or_default();
+        }
     }
 
     for group in &mut summary.setup_errors {
