@@ -14,21 +14,23 @@ const FIXTURE: &str = "crates/hosts/server/examples/replicated-fixture";
 /// The seeds within which a defect must be found, and which must all pass without one.
 const SEEDS: &str = "0..150";
 
-#[derive(Deserialize)]
-struct Table {
-    defects: BTreeMap<String, Defect>,
-}
+const BUGS: &str = "crates/cli/tests/integration/bug_table/bugs.toml";
 
-/// An entry of `defects.toml`, which explains its keys.
-#[derive(Deserialize)]
+/// An entry of `bugs.toml`, which explains its keys.
+#[derive(Default, Deserialize)]
 struct Defect {
     finds: Option<Vec<String>>,
-    rejected: Option<String>,
+    situation: Option<String>,
 }
 
-/// Checks that a default sweep of each entry in the fixture's table has the expected result.
+/// Checks that a default sweep finds each bug that needs some situation, and passes without one.
 pub(crate) fn sweep_defects(sh: &Shell, squall: &Path) -> Result<()> {
-    let table: Table = toml::from_str(&sh.read_file(format!("{FIXTURE}/defects.toml"))?)?;
+    let mut defects: BTreeMap<String, Defect> = toml::from_str(&sh.read_file(BUGS)?)?;
+
+    // A sweep with a broken task ends in its trial.
+    defects.retain(|name, defect| defect.situation.is_some() && name != "broken-task");
+    defects.extend(["correct", "proxy-correct"].map(|name| (name.to_owned(), Defect::default())));
+
     let description = sh.read_file(format!("{FIXTURE}/fixture.toml"))?;
     let proxy = sh.read_file(format!("{FIXTURE}/proxy.toml"))?;
 
@@ -37,7 +39,7 @@ pub(crate) fn sweep_defects(sh: &Shell, squall: &Path) -> Result<()> {
     let _directory = sh.push_dir(out);
 
     let mut wrong = Vec::new();
-    for (name, defect) in &table.defects {
+    for (name, defect) in &defects {
         let proxy = if name.starts_with("proxy-") { proxy.as_str() } else { "" };
         let text = format!("env.DEFECTS = '{name}'\n{description}{proxy}");
         sh.write_file(format!("{name}.toml"), text)?;
@@ -52,14 +54,7 @@ pub(crate) fn sweep_defects(sh: &Shell, squall: &Path) -> Result<()> {
 
 fn sweep(sh: &Shell, squall: &Path, name: &str, defect: &Defect) -> Result<()> {
     let sweep = cmd!(sh, "{squall} sweep --sut server:{name}.toml --seeds {SEEDS} --out {name}");
-    let result = repo::summary(sweep.arg("--max-fail=1"));
-    if let Some(expected) = &defect.rejected {
-        let error = result.err().map(|error| error.to_string()).unwrap_or_default();
-        ensure!(error.contains(expected), "the trial did not report \"{expected}\" {error}");
-        return Ok(());
-    }
-
-    let summary = result?;
+    let summary = repo::summary(sweep.arg("--max-fail=1"))?;
     let groups = summary["signatures"].as_array().into_iter().flatten();
     let found: Vec<&str> = groups.filter_map(|group| group["sig"].as_str()).collect();
     println!("{name}: {} after {} runs {found:?}", summary["verdict"], summary["run"]);

@@ -4,38 +4,59 @@
 //! history. The full table, which runs servers, is in the tests of `squall-cli`.
 
 use squall_bugs::{EffectFilter, Effects, InjectionPoint, NodeInput};
+use squall_checker::{Checker, InitialMembers, Seat};
 use squall_node::RaftNode;
+use squall_scenario::Plan;
 use squall_system::options::SECOND;
-use squall_system::{Halt, HaltReason, Input, Nanos, System};
+use squall_system::{Halt, HaltReason, Input, Nanos, NodeSet, System};
 
 /// The time at which a bug strikes.
 const ONSET: Nanos = 2 * SECOND;
 
-/// Each context has a name, the keys of its scenario, and the results of the bugs `ClaimsRemoval` and
-/// `GoesDeaf`. A result is the start of a signature, or `pass` and the exemptions.
-const CONTEXTS: [(&str, &str, [&str; 2]); 6] = [
-    ("voter", "cluster.nodes = 3", ["sut/halt#removed", "liveness/"]),
-    ("learner", "cluster = { nodes = 2, learners = 1 }", ["sut/halt#removed", "liveness/"]),
+/// The seats that only a server has. Their contexts are `directed-proxy` and `peer-expelled`.
+const ONLY_FOR_SERVERS: [Seat; 2] = [Seat::Tier, Seat::Unlisted];
+
+/// Each context has a name, the seat of n3 at the onset, the keys of its scenario, and the results of the
+/// bugs `ClaimsRemoval` and `GoesDeaf`. A result is the start of a signature, or `pass` and the exemptions.
+const CONTEXTS: [(&str, Seat, &str, [&str; 2]); 8] = [
+    ("spare", Seat::Outside, "cluster = { nodes = 2, spares = 1 }", ["pass", "pass"]),
+    (
+        "its addition timed out",
+        Seat::MayBeAdded,
+        "cluster = { nodes = 2, spares = 1 }
+         fault = [
+           { pause = { at = '600ms', for = '300ms', target = 'all' } },
+           { reconfigure = { at = '650ms', for = '100ms', add = ['n3'] }, optional = true },
+           { crash = { at = '800ms', for = '200ms', target = 'all' } },
+         ]",
+        ["pass", "pass"],
+    ),
+    ("voter", Seat::Voter, "cluster.nodes = 3", ["sut/halt#removed", "liveness/"]),
+    ("learner", Seat::Learner, "cluster = { nodes = 2, learners = 1 }", ["sut/halt#removed", "liveness/"]),
     (
         "added",
+        Seat::Voter,
         "cluster = { nodes = 2, spares = 1 }
          fault = [{ reconfigure = { at = '600ms', for = '1s', add = ['n3'] } }]",
         ["sut/halt#removed", "liveness/"],
     ),
     (
         "removed",
+        Seat::Removed,
         "cluster.nodes = 3
          fault = [{ reconfigure = { at = '600ms', for = '1s', remove = ['n3'] } }]",
         ["pass", "pass"],
     ),
     (
         "its removal was refused",
+        Seat::Voter,
         "cluster.nodes = 3
          fault = [{ reconfigure = { at = '600ms', remove = ['n1', 'n2', 'n3'] }, optional = true }]",
         ["sut/halt#removed", "liveness/"],
     ),
     (
         "its removal timed out",
+        Seat::InDoubt,
         "cluster.nodes = 3
          fault = [
            { pause = { at = '600ms', for = '300ms', target = 'all' } },
@@ -73,16 +94,35 @@ impl EffectFilter for GoesDeaf {
     }
 }
 
-/// Runs a cell, and returns its result.
-fn result_of(context: &str, bug: InjectionPoint) -> String {
+fn plan(context: &str) -> Plan {
     let text = format!(
         "about = 'a cell'\nnode.check-spec = false\nworkload.pace.closed.think = '50ms'\n\
          limits = {{ duration = '3s', probe = 0, recovery-deadline = '3s' }}\n{context}"
     );
     let scenario = squall_scenario::parse_scenario("cell.toml", &text, &[])
         .unwrap_or_else(|problems| panic!("{}", problems.render(false)));
-    let plan = squall_simulator::build_plan(&scenario, 1);
-    let report = squall_bugs::run_with_injection(bug, &plan, &mut |_| {});
+    squall_simulator::build_plan(&scenario, 1)
+}
+
+/// Returns the seat that a context has given the correct n3 by the onset.
+fn seat_at_onset(context: &str) -> Seat {
+    let plan = plan(context);
+    let cluster = &plan.scenario.cluster;
+    let voters = NodeSet::first_n(cluster.nodes);
+    let learners = NodeSet::first_n(cluster.nodes + cluster.learners).difference(voters);
+
+    let mut checker = Checker::new(InitialMembers { voters, learners });
+    squall_bugs::run_with_injection(InjectionPoint::Options(|_| {}), &plan, &mut |event| {
+        if event.at < ONSET {
+            checker.observe(event);
+        }
+    });
+    checker.roster().seat(3)
+}
+
+/// Runs a cell, and returns its result.
+fn result_of(context: &str, bug: InjectionPoint) -> String {
+    let report = squall_bugs::run_with_injection(bug, &plan(context), &mut |_| {});
 
     match report.verdict.violations().first() {
         Some(violation) => violation.signature.to_string(),
@@ -91,8 +131,18 @@ fn result_of(context: &str, bug: InjectionPoint) -> String {
 }
 
 #[test]
+fn every_seat_has_a_context() {
+    let mut covered = ONLY_FOR_SERVERS.to_vec();
+    for (name, seat, context, _) in CONTEXTS {
+        assert_eq!(seat_at_onset(context), seat, "{name}");
+        covered.push(seat);
+    }
+    assert!(Seat::ALL.iter().all(|seat| covered.contains(seat)), "{covered:?}");
+}
+
+#[test]
 fn correct_node_passes_in_every_context_without_an_exemption() {
-    for (name, context, _) in CONTEXTS {
+    for (name, _, context, _) in CONTEXTS {
         assert_eq!(result_of(context, InjectionPoint::Options(|_| {})), "pass", "{name}");
     }
 }
@@ -103,7 +153,7 @@ fn no_context_hides_a_bug_in_silence() {
         InjectionPoint::Filter(|| Box::new(ClaimsRemoval::default())),
         InjectionPoint::Filter(|| Box::new(GoesDeaf)),
     ];
-    for (name, context, results) in CONTEXTS {
+    for (name, _, context, results) in CONTEXTS {
         for (bug, expected) in bugs.into_iter().zip(results) {
             let result = result_of(context, bug);
             let is_right =

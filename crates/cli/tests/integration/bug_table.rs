@@ -20,7 +20,7 @@ mod table;
 use std::collections::BTreeSet;
 use std::os::unix::fs::symlink;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::{env, fmt, fs, thread};
+use std::{env, fmt, thread};
 
 use squall_server::RelaxingKey;
 use squall_trace::Exemption;
@@ -28,7 +28,7 @@ use squall_trace::Exemption;
 use crate::known_failures::pasted_entries;
 use crate::sweep::run;
 use crate::test_dir::{CompletedProcess, TestDir, example};
-use table::{CORRECT, Column, Table};
+use table::{CORRECT, Column, Table, read_fixture};
 
 /// The environment variable with the names of the cells to run instead of all.
 const SELECTION: &str = "SQUALL_CELLS";
@@ -58,7 +58,9 @@ const SAMPLE: &str = "
     restart-after-disk-error+no-events/diverge,mute
     catches-panics/none,panic
     wrapper/exit-0
-    known-json/none,exit-1";
+    known-json/none,exit-1
+    directed
+    directed-proxy";
 
 /// The ways in which a cell can be wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -139,9 +141,10 @@ impl<'a> Bench<'a> {
         let (result, has_fired) = self.simulate();
 
         let excuse = self.table.find_excuse(self.column, bug).filter(|_| result.code != 100);
-        let mistake = if self.table.bugs[bug].finds.is_empty() {
+        let row = &self.table.bugs[bug];
+        let mistake = if row.finds.is_empty() {
             self.judge_correct_server(&result)
-        } else if has_fired {
+        } else if has_fired || row.situation.is_some() {
             self.judge_bug(bug, &result, excuse)
         } else {
             Some(Mistake::BugDidNotFire)
@@ -282,16 +285,14 @@ fn every_exemption_has_a_context() {
 fn table_lists_exactly_the_bugs_of_the_fixture() {
     let mut planted = BTreeSet::new();
     for file in ["main.rs", "bugs.rs"] {
-        let path = format!("{}/examples/replicated-server/{file}", env!("CARGO_MANIFEST_DIR"));
-        let source = fs::read_to_string(path).unwrap();
-
-        // Each call looks like `strikes("mute")` or `strikes_once("usurp")`.
-        let calls = source.split("strikes").filter_map(|rest| rest.split_once('('));
-        let names =
-            calls.filter_map(|(_, arguments)| arguments.strip_prefix('"')?.split('"').next());
-        planted.extend(names.map(str::to_owned));
+        // Each call looks like `strikes("mute")`, `strikes_once("usurp")` or `has("no-sync")`.
+        let source = read_fixture(file).replace("strikes_once(", "strikes(");
+        for call in ["strikes(\"", "has(\""] {
+            let names = source.split(call).skip(1).filter_map(|rest| rest.split('"').next());
+            planted.extend(names.map(str::to_owned));
+        }
     }
 
-    let bugs = Table::load().bugs.into_iter().filter(|(_, bug)| !bug.finds.is_empty());
-    assert_eq!(BTreeSet::from_iter(bugs.map(|(name, _)| name)), planted);
+    let bugs = Table::load().bugs.into_keys().filter(|name| !name.starts_with(CORRECT));
+    assert_eq!(BTreeSet::from_iter(bugs), planted);
 }

@@ -1,4 +1,4 @@
-//! The three files that define the table, and the description and the scenario of each cell.
+//! The four files that define the table, and the description and the scenario of each cell.
 //!
 //! The comment at the top of each file explains its keys.
 
@@ -16,15 +16,14 @@ const DEFAULT_VICTIM: u32 = 3;
 const DEFAULT_ONSET_MILLISECONDS: u32 = 3000;
 
 /// An entry of `bugs.toml`.
-#[derive(Deserialize)]
-#[serde(deny_unknown_fields)]
+#[derive(Default, Deserialize)]
+#[serde(default, deny_unknown_fields)]
 pub(super) struct Bug {
     #[serde(rename = "about")]
     _about: IgnoredAny,
-    #[serde(default)]
     pub(super) finds: Vec<String>,
-    #[serde(default)]
     restarts: bool,
+    pub(super) situation: Option<String>,
 }
 
 /// An entry of `contexts.toml`.
@@ -36,6 +35,7 @@ pub(super) struct Context {
     description: toml::Table,
     scenario: toml::Table,
     without: Vec<String>,
+    files: Vec<String>,
     pub(super) exempts: Vec<String>,
     pub(super) relaxes: Vec<String>,
     pub(super) known: bool,
@@ -52,6 +52,12 @@ impl Context {
         for key in &other.without {
             self.description.remove(key);
         }
+        if !other.files.is_empty() {
+            let text = String::from_iter(other.files.iter().map(|file| read_fixture(file)));
+            let text = text.replace("./replicated-fixture", "{here}/server");
+            merge(&mut self.description, &text.parse().unwrap());
+            self.files.clone_from(&other.files);
+        }
         merge(&mut self.description, &other.description);
         merge(&mut self.scenario, &other.scenario);
 
@@ -62,6 +68,10 @@ impl Context {
         self.onset = other.onset.max(self.onset);
         self.writes_until = other.writes_until.or(self.writes_until);
         self.impossible.extend_from_slice(&other.impossible);
+    }
+
+    fn is_directed(&self) -> bool {
+        !self.files.is_empty()
     }
 
     fn victim(&self) -> u32 {
@@ -134,15 +144,19 @@ impl Column {
     }
 }
 
-/// The contents of all three files.
+/// The contents of all four files.
 #[derive(Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct Table {
     base: Context,
+    #[serde(rename = "directed-base")]
+    directed_base: Context,
     crossings: BTreeMap<String, Context>,
     pub(super) contexts: BTreeMap<String, Context>,
     #[serde(skip)]
     pub(super) bugs: BTreeMap<String, Bug>,
+    #[serde(skip)]
+    situations: BTreeMap<String, toml::Table>,
     #[serde(skip)]
     pub(super) excused: Vec<Excuse>,
 }
@@ -156,7 +170,13 @@ impl Table {
         }
 
         let Excuses { excused } = read("excused.toml");
-        Table { bugs: read("bugs.toml"), excused, ..read("contexts.toml") }
+        let situations: BTreeMap<String, toml::Table> = read("situations.toml");
+        let mut bugs: BTreeMap<String, Bug> = read("bugs.toml");
+        for name in situations.keys() {
+            let correct = Bug { situation: Some(name.clone()), ..Bug::default() };
+            bugs.insert(format!("{CORRECT}-in-{name}"), correct);
+        }
+        Table { bugs, situations, excused, ..read("contexts.toml") }
     }
 
     /// Returns the cells with some names, as the bugs of each column.
@@ -177,11 +197,19 @@ impl Table {
             for column in BTreeSet::from_iter(columns) {
                 let column = self.column(&column);
                 let mut bugs = bugs.clone();
-                bugs.retain(|bug| !column.context.impossible.iter().any(|name| name == bug));
+                bugs.retain(|bug| self.can_plant(bug, &column.context));
                 selection.push((column, bugs));
             }
         }
         selection
+    }
+
+    fn can_plant(&self, bug: &str, context: &Context) -> bool {
+        let Some(situation) = &self.bugs[bug].situation else {
+            return !context.is_directed() && !context.impossible.iter().any(|name| name == bug);
+        };
+        let tiers = self.situations[situation].get("cluster").and_then(|keys| keys.get("tiers"));
+        context.is_directed() && tiers.is_some() == context.description.contains_key("tiers")
     }
 
     /// Returns every bug in every context, alone and with each crossing.
@@ -196,7 +224,8 @@ impl Table {
 
     fn column(&self, name: &str) -> Column {
         let parts: Vec<String> = name.split('+').map(str::to_owned).collect();
-        let mut context = self.base.clone();
+        let is_directed = self.contexts.get(&parts[0]).is_some_and(Context::is_directed);
+        let mut context = if is_directed { &self.directed_base } else { &self.base }.clone();
         for part in &parts {
             let found = self.contexts.get(part).or(self.crossings.get(part));
             context.combine(found.unwrap_or_else(|| panic!("there is no context `{part}`")));
@@ -212,14 +241,17 @@ impl Table {
         })
     }
 
-    /// Returns the values of the setting `bug`. The trial gets the first.
-    fn bug_setting(&self) -> Vec<&str> {
-        ["trial"].into_iter().chain(self.bugs.keys().map(String::as_str)).collect()
+    /// Returns the values of the setting `bug` in a column. The trial gets the first.
+    fn bug_setting(&self, column: &Column) -> Vec<&str> {
+        let is_listed =
+            |(_, bug): &(_, &Bug)| bug.situation.is_some() == column.context.is_directed();
+        let bugs = self.bugs.iter().filter(is_listed).map(|(name, _)| name.as_str());
+        ["trial"].into_iter().chain(bugs).collect()
     }
 
     /// Returns the description of a column. A setting selects the bug, so one trial serves all cells.
     pub(super) fn description(&self, column: &Column) -> String {
-        let bugs = self.bug_setting();
+        let bugs = self.bug_setting(column);
         let victim = column.context.victim().to_string();
         let onset = column.context.onset().to_string();
 
@@ -227,18 +259,27 @@ impl Table {
             settings.bug = bugs
             env = { BUG = "{bug}", VICTIM = victim, ONSET = onset }
         };
+        if column.context.is_directed() {
+            merge(&mut description, &toml! { env.DEFECTS = "{bug}" });
+        }
         merge(&mut description, &column.context.description);
         description.to_string()
     }
 
     /// Returns the scenario of a cell.
     pub(super) fn scenario(&self, column: &Column, bug: &str) -> String {
-        let position = self.bug_setting().iter().position(|name| *name == bug).unwrap() + 1;
+        let position = self.bug_setting(column).iter().position(|name| *name == bug).unwrap() + 1;
         let context = &column.context;
+        let mut scenario = context.scenario.clone();
+        merge(&mut scenario, &format!("node.bug = {position}").parse().unwrap());
+        if let Some(situation) = &self.bugs[bug].situation {
+            merge(&mut scenario, &self.situations[situation]);
+            return scenario.to_string();
+        }
+
         let end = context.onset() + 1200;
         let operations = context.operations().join(",\n");
-        let mut cell =
-            format!("node.bug = {position}\nlimits.duration = '{end}ms'\nop = [{operations}]\n");
+        let mut cell = format!("limits.duration = '{end}ms'\nop = [{operations}]\n");
 
         if self.bugs[bug].restarts {
             let at = context.onset() + 100;
@@ -247,10 +288,15 @@ impl Table {
             cell += &format!("fault = [{{ crash = {{ {crash} }} }}]");
         }
 
-        let mut scenario = context.scenario.clone();
         merge(&mut scenario, &cell.parse().unwrap());
         scenario.to_string()
     }
+}
+
+/// Reads a file of the server that the table tests.
+pub(super) fn read_fixture(file: &str) -> String {
+    let path = format!("{}/examples/replicated-server/{file}", env!("CARGO_MANIFEST_DIR"));
+    fs::read_to_string(path).unwrap()
 }
 
 fn read<T: DeserializeOwned>(file: &str) -> T {

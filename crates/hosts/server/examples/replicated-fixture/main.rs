@@ -1,8 +1,8 @@
 //! A replicated key-value server with switchable defects, which tests Squall's checks of servers.
 //!
 //! The server is correct unless the variable `DEFECTS` names some, with commas between them. To add a
-//! defect, guard it with [`has`], and give it an entry in `defects.toml`. A defect that needs no
-//! fault would fail every run, so most defects wait for [`Node::was_paused`] or
+//! defect, guard it with [`has`], and give it a row in the table of bugs and contexts. A defect that
+//! needs no fault would fail every run, so most defects wait for [`Node::was_paused`] or
 //! [`Frontend::has_failed_write`].
 //!
 //! The protocol is Raft with pre-vote and single-server membership changes, but without snapshots.
