@@ -83,7 +83,9 @@ impl Caveat {
             more if shown == 0 => format!("{}{more} (listed by -v)", self.label),
             more => format!("{}{} and {more} more", self.label, self.items[..shown].join(", ")),
         };
-        let mut candidates = (1..=self.items.len()).rev().map(with);
+
+        // A long run can have thousands of items, but each takes at least one column.
+        let mut candidates = (1..=self.items.len().min(COLUMNS)).rev().map(with);
         candidates.find(|line| line.len() <= COLUMNS - TEXT_COLUMN).unwrap_or_else(|| with(0))
     }
 }
