@@ -13,8 +13,10 @@ use squall_system::{Halt, HaltReason, Input, Nanos, NodeSet, System};
 /// The time at which a bug strikes.
 const ONSET: Nanos = 2 * SECOND;
 
-/// The seats that only a server has. Their contexts are `directed-proxy` and `peer-expelled`.
-const ONLY_FOR_SERVERS: [Seat; 2] = [Seat::Tier, Seat::Unlisted];
+/// The seats that the built-in node can't have, because it has no tiers, and its own configurations settle
+/// who is a member. The full table has them in the contexts `directed-proxy`, `peer-expelled`,
+/// `peer-in-doubt` and `removal-timed-out`.
+const ONLY_FOR_SERVERS: [Seat; 4] = [Seat::Tier, Seat::Unlisted, Seat::MayBeAdded, Seat::InDoubt];
 
 /// Each context has a name, the seat of n3 at the onset, the keys of its scenario, and the results of the
 /// bugs `ClaimsRemoval` and `GoesDeaf`. A result is the start of a signature, or `pass` and the exemptions.
@@ -22,7 +24,7 @@ const CONTEXTS: [(&str, Seat, &str, [&str; 2]); 8] = [
     ("spare", Seat::Outside, "cluster = { nodes = 2, spares = 1 }", ["pass", "pass"]),
     (
         "its addition timed out",
-        Seat::MayBeAdded,
+        Seat::Outside,
         "cluster = { nodes = 2, spares = 1 }
          fault = [
            { pause = { at = '600ms', for = '300ms', target = 'all' } },
@@ -56,7 +58,7 @@ const CONTEXTS: [(&str, Seat, &str, [&str; 2]); 8] = [
     ),
     (
         "its removal timed out",
-        Seat::InDoubt,
+        Seat::Voter,
         "cluster.nodes = 3
          fault = [
            { pause = { at = '600ms', for = '300ms', target = 'all' } },

@@ -281,15 +281,26 @@ fn every_exemption_has_a_context() {
     assert_eq!(covered, BTreeSet::from(Exemption::ALL.map(Exemption::name)));
 }
 
+/// Returns each function that `source` calls with a string literal first, and that string.
+fn string_arguments(source: &str) -> Vec<(&str, &str)> {
+    let mut calls = Vec::new();
+    for (at, opening) in source.match_indices("(\"") {
+        let function = source[..at].rsplit(|c: char| !c.is_alphanumeric() && c != '_').next();
+        let argument = source[at + opening.len()..].split('"').next();
+        calls.extend(function.zip(argument));
+    }
+    calls
+}
+
 #[test]
 fn table_lists_exactly_the_bugs_of_the_fixture() {
     let mut planted = BTreeSet::new();
     for file in ["main.rs", "bugs.rs"] {
         // Each call looks like `strikes("mute")`, `strikes_once("usurp")` or `has("no-sync")`.
-        let source = read_fixture(file).replace("strikes_once(", "strikes(");
-        for call in ["strikes(\"", "has(\""] {
-            let names = source.split(call).skip(1).filter_map(|rest| rest.split('"').next());
-            planted.extend(names.map(str::to_owned));
+        for (function, name) in string_arguments(&read_fixture(file)) {
+            if function == "has" || function.starts_with("strikes") {
+                planted.insert(name.to_owned());
+            }
         }
     }
 

@@ -274,6 +274,13 @@ impl Table {
         merge(&mut scenario, &format!("node.bug = {position}").parse().unwrap());
         if let Some(situation) = &self.bugs[bug].situation {
             merge(&mut scenario, &self.situations[situation]);
+
+            // Scripted operations replace the random workload.
+            if !scenario.contains_key("op") {
+                let mut workload = toml! { workload = { keys = 3, pace.closed.think = "50ms" } };
+                merge(&mut workload, &scenario);
+                scenario = workload;
+            }
             return scenario.to_string();
         }
 
