@@ -318,6 +318,48 @@ fn hash_mismatch_in_fresh_process_is_nondeterminism() {
     assert_eq!(none.code, 0, "{none:?}");
 }
 
+/// A scenario that nearly always fails, within a few milliseconds.
+const STALE: &str = "about = 'stale'
+profile = 'raftexample'
+cluster = { nodes = 3, clients = 3 }
+workload = { keys = 1, mix = { get = 50, put = 50 }, read = 'local', sessions = false }
+limits.duration = '300ms'
+";
+
+#[test]
+fn only_examples_are_rerun_and_their_explanations_survive_merging() {
+    let tmp = sweep_dir("examples");
+    tmp.write("stale.toml", STALE);
+
+    for command in ["sweep stale.toml --seeds 0..20 --verify none --out out", "sweep merge out"] {
+        let summary = summary(&run(&tmp, &format!("{command} --format json")));
+        assert!(summary["fail"].as_u64() > Some(15), "{summary}");
+        assert_eq!(summary["repeated"], 0);
+        assert!(summary["signatures"][0]["explanation"][0].is_string(), "{summary}");
+    }
+}
+
+#[test]
+fn known_failure_keeps_every_seed_but_one_message_for_each_wording() {
+    let tmp = sweep_dir("compact");
+    tmp.write("stale.toml", STALE);
+    let signatures = "['linearizable|durability|convergence/*']";
+    tmp.write(
+        "known.toml",
+        format!("[[failure]]\nname = 'all'\nreason = 'x'\nsignatures = {signatures}"),
+    );
+
+    let line = "sweep stale.toml --seeds 0..20 --known-failures known.toml --format json";
+    let summary = summary(&run(&tmp, line));
+    let groups = summary["signatures"].as_array().unwrap();
+    let group = groups.iter().max_by_key(|group| group["seeds"].as_u64()).unwrap();
+    let messages = group["messages"].as_array().unwrap();
+    let listed = messages.iter().map(|message| message["runs"].as_array().unwrap().len());
+
+    assert!(group["seeds"].as_u64() > Some(10) && messages.len() < 5, "{group}");
+    assert_eq!(group["seeds"], listed.sum::<usize>());
+}
+
 #[test]
 fn difference_in_the_rerun_for_a_trace_survives_merging() {
     let tmp = sweep_dir("differ-trace");
