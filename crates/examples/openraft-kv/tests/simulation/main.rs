@@ -3,10 +3,6 @@
 //! A rare seed fails with `liveness/no-leader` because of openraft 0.9 itself: a node that has
 //! appended its own removal no longer campaigns, and its longer log blocks the others. The failure
 //! then shows a `follower (removed)`. See <https://github.com/databendlabs/openraft/issues/2091>.
-//!
-//! A rare seed fails with `liveness/no-leader` because of openraft 0.9 itself: a node that has
-//! appended its own removal no longer campaigns, and its longer log blocks the others. The failure
-//! then shows a `follower (removed)`. See <https://github.com/databendlabs/openraft/issues/2091>.
 
 mod sut;
 
