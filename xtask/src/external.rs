@@ -114,6 +114,9 @@ pub(crate) fn enter_ecosystem(sh: &Shell) {
 
 /// Checks that Squall doesn't break a user's build on platforms that can't run tokio simulations.
 pub(crate) fn platforms(sh: &Shell) -> Result<()> {
+    // Projects that depend on Squall build it without the features that the workspace enables.
+    cmd!(sh, "cargo clippy --package squall --package squall-commands -- -D warnings").run()?;
+
     for target in ["aarch64-apple-darwin", "x86_64-pc-windows-msvc", "x86_64-unknown-linux-musl"] {
         repo::require_target(sh, target)?;
         // Skip zstd's build script, which would need a C compiler for the target.

@@ -127,7 +127,8 @@ proptest! {
     #![proptest_config(ProptestConfig::with_cases(24))]
 
     #[test]
-    fn explaining_corrupt_trace_terminates(
+    #[ignore = "slow"]
+    fn nightly_explaining_corrupt_trace_terminates(
         damage in prop::collection::vec((any::<prop::sample::Index>(), 0..5_u8, any::<u64>()), 1..12),
     ) {
         let mut events = everything();
