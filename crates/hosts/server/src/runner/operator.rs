@@ -660,8 +660,10 @@ impl OperatorMachine {
     /// Schedules the next attempt of the health check to repeat a task, unless a task is still running.
     fn repeat_next_task(&mut self) {
         let is_busy = self.duties.keys().any(|purpose| matches!(purpose, Purpose::Task(..)));
-        if !is_busy && let Some((name, node, failures)) = self.tasks.next_attempt() {
-            self.add_duty(Purpose::Task(name, node), self.now + self.backoff(failures));
+        let names = self.deployment.config.description.actions.tasks.keys();
+        if !is_busy && let Some((name, node, earlier_rounds)) = self.tasks.next_attempt(names) {
+            let pause = earlier_rounds.map_or(0, |rounds| self.backoff(rounds));
+            self.add_duty(Purpose::Task(name, node), self.now + pause);
         }
     }
 
@@ -683,6 +685,13 @@ impl OperatorMachine {
             || !self.previous_release().intersection(nodes).is_empty()
         {
             return false;
+        }
+
+        // A task that is still running may be deadlocked.
+        for purpose in self.duties.keys() {
+            if let Purpose::Task(name, node) = purpose {
+                self.tasks.fail(name, *node, "it has not ended");
+            }
         }
 
         self.tasks.repeat(&config.calibration.repeatable_tasks, nodes);

@@ -3,8 +3,11 @@
 //! A task may fail during the faults, or at a follower. But a healed cluster must perform it on some node,
 //! so the health check repeats each task whose latest run has failed. Some tasks only work once, such as
 //! one that creates a user. The trial therefore finds out which tasks can be repeated at all.
+//!
+//! A task may also depend on another, as an update does on the creation of its row. If it has failed on
+//! every node, each further round therefore begins with the tasks that precede it in the trial.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use squall_simulator::operator::Obstacle;
 use squall_system::{NodeId, NodeSet};
@@ -21,8 +24,10 @@ pub(super) struct Tasks {
     failing: BTreeMap<String, String>,
     /// The nodes on which the failing tasks are repeated. Empty until the health check begins that.
     nodes: NodeSet,
-    /// The number of attempts to repeat the first of the failing tasks.
-    attempts: u32,
+    /// The number of rounds that have begun for the first of the failing tasks.
+    rounds: u32,
+    /// The remaining attempts of the current round.
+    round: VecDeque<(String, NodeId)>,
 }
 
 impl Tasks {
@@ -32,8 +37,10 @@ impl Tasks {
 
     pub(super) fn succeed(&mut self, name: &str, node: NodeId) {
         self.completed.extend(self.faults.remove(&(name.to_owned(), node)));
-        self.failing.remove(name);
-        self.attempts = 0;
+        if self.failing.remove(name).is_some() {
+            self.rounds = 0;
+            self.round.clear();
+        }
     }
 
     pub(super) fn fail(&mut self, name: &str, node: NodeId, failure: &str) {
@@ -58,12 +65,26 @@ impl Tasks {
         !self.nodes.is_empty()
     }
 
-    /// Returns the task to repeat next, its node, and the number of earlier attempts.
-    pub(super) fn next_attempt(&mut self) -> Option<(String, NodeId, u32)> {
-        let name = self.failing.keys().next()?;
-        let node = self.nodes.iter().nth(self.attempts as usize % self.nodes.len().max(1))?;
-        self.attempts += 1;
-        Some((name.clone(), node, self.attempts - 1))
+    /// Returns the task to run next, and its node. For the first attempt of a round, also returns the
+    /// number of earlier rounds. `names` are all tasks, in the order of the trial.
+    pub(super) fn next_attempt<'a>(
+        &mut self,
+        names: impl Iterator<Item = &'a String>,
+    ) -> Option<(String, NodeId, Option<u32>)> {
+        let failing = self.failing.keys().next().filter(|_| self.is_repeating())?;
+
+        let mut earlier_rounds = None;
+        if self.round.is_empty() {
+            let preparations = names.take_while(|name| *name != failing && self.rounds > 0);
+            for name in preparations.cloned().chain([failing.clone()]) {
+                self.round.extend(self.nodes.iter().map(|node| (name.clone(), node)));
+            }
+            earlier_rounds = Some(self.rounds);
+            self.rounds += 1;
+        }
+
+        let (name, node) = self.round.pop_front()?;
+        Some((name, node, earlier_rounds))
     }
 
     /// Returns the obstacle of a task that is being repeated.

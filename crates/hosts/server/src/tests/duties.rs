@@ -48,6 +48,31 @@ fn task_that_the_trial_could_repeat_must_succeed_after_the_faults() {
 }
 
 #[test]
+fn task_that_never_ends_fails_after_the_faults() {
+    let task = shell("tasks.flush", "[ {mode} = trial ] || sleep 1000");
+    let text = task + "settings.mode = ['trial', 'broken']\n" + &single_node_with("");
+    let server = load(&text).unwrap().try_out(None).unwrap();
+
+    let fault =
+        "fault = [{ task = { at = '100ms', name = 'flush', node = 'n1' }, optional = true }]";
+    let run = run(&server, 1, fault, &[("node.mode", "2"), SHORT_DEADLINE]);
+    assert_eq!(run.signature(), "liveness/no-task#flush");
+}
+
+#[test]
+fn task_may_depend_on_an_earlier_one() {
+    let tasks = shell("tasks.create", "touch row") + &shell("tasks.update", "[ -e row ]");
+    let server = load(&(tasks + &single_node_with(""))).unwrap().try_out(None).unwrap();
+    assert!(server.calibration.repeatable_tasks.contains("update"));
+
+    let fault =
+        "fault = [{ task = { at = '100ms', name = 'update', node = 'n1' }, optional = true }]";
+    let run = run(&server, 1, fault, &[SHORT_DEADLINE]);
+    assert_eq!(run.signature(), "Pass");
+    assert!(run.report.exemptions().contains_key(&squall_trace::Exemption::FailedTask));
+}
+
+#[test]
 fn cluster_without_clients_needs_a_leader_if_its_events_show_the_roles() {
     let with = |role: &str| {
         let event = format!(r#"{{"raft":{{"role":{{"role":"{role}","term":1,"leader":0}}}}}}"#);
