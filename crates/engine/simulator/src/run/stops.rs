@@ -31,8 +31,9 @@ impl Simulator<'_> {
         // A leader may be waiting for a peer that is gone, or a new node for the cluster to admit it.
         let roster = self.world.checker().roster();
         let lacks_peer = !roster.members().difference(self.intact_nodes()).is_empty();
+        let owes = |duty| roster.owes(id, duty) == Owed::Yes;
         let is_established =
-            roster.owes(id, Duty::BeReady) == Owed::Yes && !roster.joining().contains(id);
+            (owes(Duty::BeReady) || owes(Duty::HoldData)) && !roster.joining().contains(id);
         if lacks_peer || !is_established {
             return true;
         }
