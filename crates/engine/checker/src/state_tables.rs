@@ -198,15 +198,19 @@ fn blame(difference: &Difference<&Report>, index: u64, earlier: &str) -> Vec<Vio
 
     let mut violations = Vec::new();
     for (value, holders) in values {
+        // A node can be on both sides, before and after a restart.
+        let mut suspects = nodes(holders.iter().copied());
+        let both = suspects.intersection(nodes(usual.iter().copied()));
+        let change =
+            if both.is_empty() { String::new() } else { format!(" ({both} had each in turn)") };
         let message = format!(
-            "{} is {value} on {}, but {usual_value} on {}, at index {index}{earlier}",
+            "{} is {value} on {}, but {usual_value} on {}, at index {index}{change}{earlier}",
             difference.place,
             describe_holders(holders),
             describe_holders(usual),
         );
 
-        // A node can be on both sides, before and after a restart. Another node is the better witness.
-        let mut suspects = nodes(holders.iter().copied());
+        // Another node is the better witness.
         let other = usual.iter().find(|report| !suspects.contains(report.state.node));
         let witness = other.unwrap_or(&usual[0]);
 
@@ -321,5 +325,8 @@ mod tests {
         let expected = "t[\"k\"].b is \"z\" on {n3} (from a snapshot), but \"x\" on {n1 n2}, at index 2; \
                         already different: t.a";
         assert_eq!(violations[1].message, expected);
+
+        let message = &compare(&["1:xx 2:xx 2syx"])[0].message;
+        assert!(message.ends_with("on {n1 n2}, at index 1 ({n2} had each in turn)"), "{message}");
     }
 }
