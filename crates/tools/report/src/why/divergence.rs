@@ -186,10 +186,14 @@ fn diverged_after_snapshot(trace: Trace<'_>, report: &Event, index: u64) -> Opti
 
 /// Returns a fact if one of the node's disk operations has failed between its previous report of a
 /// state and the diverging `report` for `index`. A state machine that ignores the error lacks a change.
+///
+/// An error of an earlier process doesn't count, because most processes end with the error that they get.
 fn diverged_after_error(trace: Trace<'_>, report: &Event, index: u64) -> Option<Fact> {
-    let latest = trace
-        .at(node_of(report)?, 0..report.seq)
-        .rfind(|event| failed_operation(event).is_some() || reported_state(event).is_some())?;
+    let latest = trace.at(node_of(report)?, 0..report.seq).rfind(|event| {
+        failed_operation(event).is_some()
+            || reported_state(event).is_some()
+            || matches!(event.kind, EventKind::Start { .. })
+    })?;
     let (act, path) = failed_operation(latest)?;
 
     let claim = Claim::DivergedAfterError { index, operation: noun(act), path: path.to_owned() };
