@@ -39,7 +39,9 @@ use library::{
 
 #[allow(unused_imports, reason = "a digest is optional")]
 pub use tracker::digest;
-use tracker::{Ballot, Contents, EventFile, MachineState, Members, Position, Recovered, Reporter, Term};
+use tracker::{
+    Ballot, Contents, EventFile, MachineState, Members, Position, Recovered, Reporter, Term,
+};
 
 /// An openraft type configuration with the default memberships, whose quorums are majorities.
 pub trait Types: RaftTypeConfig<Membership = MembershipOf<Self>> {}
@@ -67,7 +69,12 @@ impl<C: Types, L: RaftLogStorage<C>, M: RaftStateMachine<C>> Observer<C, L, M> {
     /// Takes the arguments of `Raft::new`, except for the network.
     pub fn new(id: C::NodeId, config: impl Into<Arc<Config>>, log: L, machine: M) -> Self {
         let log = Log { inner: log, reporter: Reporter::INACTIVE, digest: |_| 0 };
-        let machine = StateMachine { inner: machine, reporter: Reporter::INACTIVE, tables: None, digest: None };
+        let machine = StateMachine {
+            inner: machine,
+            reporter: Reporter::INACTIVE,
+            tables: None,
+            digest: None,
+        };
         Observer { id, config: config.into(), group: None, log, machine }
     }
 
