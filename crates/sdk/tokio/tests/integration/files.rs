@@ -395,6 +395,25 @@ fn thread_pool_of_an_earlier_incarnation_points_to_the_server_runner() {
     submits.fault(POWER_FAILURE).assert_fails_with("global thread pool; a storage engine");
 }
 
+#[test]
+#[expect(unsafe_code)]
+fn record_lock_does_not_cover_another_file() {
+    let locks = script(async |node, log| {
+        let mut files = Vec::new();
+        // On one file, these two kinds of lock would conflict even within a process.
+        for command in [libc::F_SETLK, libc::F_OFD_SETLK] {
+            let file = File::create(node.data_dir().join(command.to_string()))?;
+            // SAFETY: All zeros are a valid `flock`, which covers the whole file.
+            let lock = libc::flock { l_type: libc::F_WRLCK as _, ..unsafe { std::mem::zeroed() } };
+            // SAFETY: The pointer refers to a local variable.
+            log.push(unsafe { libc::fcntl(file.as_raw_fd(), command, &raw const lock) });
+            files.push(file);
+        }
+        Ok(())
+    });
+    assert_eq!(locks.log()[..2], ["0", "0"]);
+}
+
 /// A C++ engine such as RocksDB joins its threads in a static destructor.
 #[test]
 #[expect(unsafe_code)]
