@@ -34,7 +34,7 @@
 //!
 //! Set `SQUALL_SEEDS=1000` to run more seeds without editing the test, for example in a nightly
 //! job. Simulations run much faster with optimizations, so consider a profile that inherits from
-//! `test` and sets `opt-level = 1`. Unlike `--release`, that keeps your debug assertions on.
+//! `test` and sets `opt-level = 2`. Unlike `--release`, that keeps your debug assertions on.
 //!
 //! # Asserting on a run
 //!
