@@ -22,6 +22,7 @@ jobs:
           - { task: determinism }
           - { task: detection }
           - { task: python }
+          - { task: bench scaling, go: true }
           # This uses the runner's Node.js, Chrome and Firefox.
           - { task: reports, apt: etcd-server }
           - { task: guides, go: true }

@@ -1,6 +1,8 @@
 //! Benchmarks of the release binary, which is the same build that users install.
 
-use std::path::PathBuf;
+mod scaling;
+
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, ensure};
 use xshell::{Shell, cmd};
@@ -23,6 +25,10 @@ pub(crate) enum Bench {
     Check,
     /// Simulated time per CPU-second of the openraft example, under Squall and under turmoil
     Turmoil,
+    /// CPU time per operation of a raft-rs cluster, under Squall and under madsim
+    Madsim,
+    /// Check that the cost of no command or route grows faster than its work (needs Go and Python)
+    Scaling(scaling::Scaling),
 }
 
 impl Bench {
@@ -61,6 +67,8 @@ impl Bench {
                 println!("{} instructions per event", (count("0..5")? - count("0..1")?) / events);
             }
             Bench::Overhead => overhead(sh)?,
+            Bench::Madsim => madsim(sh)?,
+            Bench::Scaling(scaling) => scaling.run(sh)?,
             Bench::Turmoil => {
                 external::enter_ecosystem(sh);
                 cmd!(sh, "cargo run --package ecosystem-turmoil").run()?;
@@ -83,47 +91,111 @@ impl Bench {
     }
 }
 
-/// Five clients that never pause, with equal shares of puts and gets, and no faults.
-const SATURATED: &str = r#"
-about = "A saturated cluster"
-cluster = { clients = 5 }
-workload = { keys = 5, mix = { get = 50, put = 50 }, pace = { closed = { think = "0s" } } }
-limits = { duration = "60s" }
-"#;
+/// A cluster without faults, whose five clients issue equal shares of puts and gets.
+#[derive(Clone, Copy)]
+struct Load {
+    nodes: u64,
+    /// The time that a client waits between two operations.
+    think_millis: u64,
+    seconds: u64,
+}
+
+impl Load {
+    fn light(nodes: u64) -> Load {
+        Load { nodes, think_millis: 100, seconds: 1200 }
+    }
+
+    fn saturated(nodes: u64) -> Load {
+        Load { nodes, think_millis: 0, seconds: 300 }
+    }
+
+    /// Runs the load on the built-in node, and returns the number of completed operations.
+    fn simulate(self, sh: &Shell, squall: &Path, seed: u64) -> Result<u64> {
+        let Load { nodes, think_millis, seconds } = self;
+        let scenario = format!(
+            r#"
+            about = "The load of a benchmark"
+            cluster = {{ nodes = {nodes}, clients = 5 }}
+            limits = {{ duration = "{seconds}s" }}
+            [workload]
+            keys = 5
+            mix = {{ get = 50, put = 50 }}
+            pace.closed.think = "{think_millis}ms"
+            "#
+        );
+        sh.write_file("load.toml", scenario)?;
+
+        let seed = seed.to_string();
+        let result = repo::summary(cmd!(sh, "{squall} run load.toml --seed {seed} --no-verify"))?;
+        ensure!(result["verdict"] == "pass", "the run did not pass: {result}");
+        let completed = result["details"]["counters"]["ops-ok"].as_u64();
+        completed.context("the run's summary has no operation count")
+    }
+}
 
 fn overhead(sh: &Shell) -> Result<()> {
-    const PUTS: u32 = 200_000;
-    const SEEDS: u32 = 5;
+    const PUTS: u64 = 200_000;
 
     cmd!(sh, "cargo build --release --package squall-node --example bare_loop").run()?;
     let bare_loop = &repo::target_dir().join("release/examples/bare_loop");
     let squall = &prepare(sh)?;
-    for nodes in ["3", "5"] {
-        let scenario = SATURATED.replace("clients = 5", &format!("nodes = {nodes}, clients = 5"));
-        sh.write_file("saturated.toml", scenario)?;
-
-        let mut operations = 0.0;
-        for seed in (0..SEEDS).map(|seed| seed.to_string()) {
-            let result = repo::summary(cmd!(sh, "{squall} run saturated.toml --seed {seed}"))?;
-            let completed = result["details"]["counters"]["ops-ok"].as_f64();
-            operations += completed.context("the run's summary has no operation count")?;
-        }
-
-        let seeds = format!("0..{SEEDS}");
-        let puts = PUTS.to_string();
-        let simulate = cmd!(sh, "{squall} __hash saturated.toml --seeds {seeds}");
-        let simulated = median_cpu_seconds(|_| Ok(simulate.read().map(drop)?))? / operations;
-        let bare = cmd!(sh, "{bare_loop} {nodes} {puts}").quiet();
-        let bare = median_cpu_seconds(|_| Ok(bare.run()?))? / f64::from(PUTS);
-
+    for nodes in [3, 5] {
+        let arguments = [nodes, PUTS].map(|number| number.to_string());
+        let [simulated, bare] = micros_per_operation([
+            &|seed| Load::saturated(nodes).simulate(sh, squall, seed),
+            &|_| Ok(sh.cmd(bare_loop).args(&arguments).quiet().run().map(|()| PUTS)?),
+        ])?;
         println!(
-            "{nodes} nodes: {:.1} µs per operation, {:.1} µs in the bare loop, ratio {:.1}",
-            simulated * 1e6,
-            bare * 1e6,
+            "{nodes} nodes: {simulated:.1} µs per operation, {bare:.1} µs in the bare loop, \
+             ratio {:.1}",
             simulated / bare
         );
     }
     Ok(())
+}
+
+fn madsim(sh: &Shell) -> Result<()> {
+    let squall = &repo::squall(sh)?;
+    external::enter_ecosystem(sh);
+    // Cargo only finds the flags that madsim needs in the package's own directory.
+    sh.change_dir("madsim");
+    cmd!(sh, "cargo build --release").run()?;
+    let peer = &repo::target_dir().join("ecosystem/release/ecosystem-madsim");
+    sh.change_dir(repo::scratch(sh, "bench")?);
+
+    for load in [Load::light(3), Load::light(5), Load::saturated(3), Load::saturated(5)] {
+        let Load { nodes, think_millis, seconds } = load;
+        let [squall, madsim] =
+            micros_per_operation([&|seed| load.simulate(sh, squall, seed), &|seed| {
+                let arguments = [nodes, think_millis, seconds, seed].map(|arg| arg.to_string());
+                Ok(sh.cmd(peer).args(arguments).read()?.parse()?)
+            }])?;
+        println!(
+            "{nodes} nodes, think {think_millis:>3} ms: {squall:>5.1} µs per operation, \
+             {madsim:>5.1} µs under madsim, ratio {:.2}",
+            madsim / squall
+        );
+    }
+    Ok(())
+}
+
+/// Returns the median CPU time per operation of two programs, in microseconds. Each function runs
+/// its program with a seed, and returns the number of operations.
+fn micros_per_operation(programs: [&dyn Fn(u64) -> Result<u64>; 2]) -> Result<[f64; 2]> {
+    let mut samples = [Vec::new(), Vec::new()];
+    // Alternating spreads any change in the machine's load over both.
+    for seed in 1..=5 {
+        for (program, samples) in programs.iter().zip(&mut samples) {
+            let before = repo::child_cpu_ticks()?;
+            let operations = program(seed)?;
+            let ticks = repo::child_cpu_ticks()? - before;
+            samples.push(ticks as f64 * 1e6 / (repo::TICKS_PER_SECOND * operations) as f64);
+        }
+    }
+    Ok(samples.map(|mut samples| {
+        samples.sort_by(f64::total_cmp);
+        samples[2]
+    }))
 }
 
 /// Builds `squall`, enters an empty directory, and returns the path of the binary.
