@@ -451,7 +451,12 @@ impl<'a> Builder<'a> {
 
         if input.is_none() {
             let causes = trace.causes(last).filter(|event| {
-                !matches!(event.kind, EventKind::Attempt { .. } | EventKind::Timer { .. })
+                !matches!(
+                    event.kind,
+                    EventKind::Attempt { .. }
+                        | EventKind::Timer { .. }
+                        | EventKind::SyncStart { .. }
+                )
             });
             context.extend(causes.take(CONTEXT_CAUSES));
         }
