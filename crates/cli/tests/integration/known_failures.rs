@@ -170,7 +170,8 @@ fn summary_counts_known_failures_and_lists_those_that_never_matched() {
     // The job has kept one trace, with which a user can check the label.
     let inspect = result.stdout.lines().find_map(|line| line.trim().strip_prefix("squall "));
     assert_eq!(run(&tmp, inspect.expect("the summary has a command")).code, 0);
-    assert_eq!(fs::read_dir(tmp.path("results/traces")).unwrap().count(), 2, "a trace and a page");
+    let files = fs::read_dir(tmp.path("results/traces")).unwrap().count();
+    assert_eq!(files, 3, "a trace, a page and an explanation");
 }
 
 #[test]
