@@ -302,7 +302,12 @@ fn failures_are_grouped_by_signature() {
 #[test]
 fn every_run_of_a_group_is_listed_under_its_message() {
     let messages = ["n1 lost entry 7", "the <disk> is full", "n1 lost entry 7", "n2 lost entry 9"];
-    for status in [Status::New, Status::Known("old".to_owned())] {
+    let new_rows = ["<dt>a seeds 0, 2<dd>n1 lost entry 7", "<dt>a seed 3<dd>n2 lost entry 9"];
+    let known_rows = ["<dt>a seeds 0, 2, 3<dd>n1 lost entry 7"];
+    for (status, count, rows) in [
+        (Status::New, "3 different messages, or 2 apart from numbers", &new_rows[..]),
+        (Status::Known("old".to_owned()), "2 different messages apart from numbers", &known_rows),
+    ] {
         let manifest = manifest(&["a"], Seeds::Range { first: 0, end: 4 }, 4);
         let mut chunk = ChunkRecord::new(&manifest.id, 0, "a", 0);
         for (seed, message) in (0..).zip(messages) {
@@ -320,15 +325,11 @@ fn every_run_of_a_group_is_listed_under_its_message() {
             hides_other_bugs: false,
         }));
         let text = render_summary(&summary, "", false);
-        assert!(text.contains("3 different messages, or 2 apart from numbers"), "{text}");
+        assert!(text.contains(count), "{text}");
 
         let page = squall_sweep::render_html(&summary);
-        for row in [
-            "<b>3 runs</b> n1 lost entry 7",
-            "<dt>a seeds 0, 2<dd>n1 lost entry 7",
-            "<dt>a seed 3<dd>n2 lost entry 9",
-            "<dt>a seed 1<dd>the &lt;disk&gt; is full",
-        ] {
+        let common = ["<b>3 runs</b> n1 lost entry 7", "<dt>a seed 1<dd>the &lt;disk&gt; is full"];
+        for row in common.iter().chain(rows) {
             assert!(page.contains(row), "{row}: {page}");
         }
     }
