@@ -127,15 +127,17 @@ pub(crate) struct MemberChange {
 #[derive(Debug)]
 pub(crate) struct MemberList {
     pub(crate) endpoint: Endpoint,
-    /// The text that lists one member.
-    pub(crate) entry: Pattern,
+    /// The alternatives for the text that lists one member.
+    pub(crate) entries: Vec<Pattern>,
 }
 
 impl MemberList {
     /// Returns the server's name for `node`, which may be empty, if `response` lists that node.
     pub(crate) fn name_of<'a>(&self, node: NodeId, response: &'a str) -> Option<&'a str> {
-        let entry = self.entry.bind(&|placeholder| describe_node(node, placeholder));
-        Some(entry.find(response)?.get(Placeholder::Member).unwrap_or_default())
+        self.entries.iter().find_map(|entry| {
+            let entry = entry.bind(&|placeholder| describe_node(node, placeholder));
+            Some(entry.find(response)?.get(Placeholder::Member).unwrap_or_default())
+        })
     }
 
     /// Returns those of the first `nodes` nodes that `response` lists.
@@ -301,6 +303,17 @@ mod tests {
             body: parse(""),
             patterns: patterns.collect(),
         }
+    }
+
+    #[test]
+    fn member_is_listed_if_any_entry_occurs() {
+        let parse = |text| Template::parse(text, Placeholder::ALL[..].into()).unwrap().into();
+        let entries = ["<{member} *=n{id} leads votes>", "<{member} *=n{id} follows votes>"];
+        let list = MemberList { endpoint: endpoint(&[]), entries: entries.map(parse).into() };
+
+        let response = "<a x=n1 leads votes> <b x=n2 follows learns> <c x=n3 follows votes>";
+        let names = [1, 2, 3].map(|node| list.name_of(node, response));
+        assert_eq!(names, [Some("a"), None, Some("c")]);
     }
 
     #[test]

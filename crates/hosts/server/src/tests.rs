@@ -714,6 +714,12 @@ fn invalid_description_is_reported_with_its_location() {
         ),
         (
             "port = 80",
+            "port = 80\nmembers = { request = 'GET /', entry = [] }",
+            "not identify a node",
+            4,
+        ),
+        (
+            "port = 80",
             "port = 80\nadd = { request = 'PUT /{id}', ok = '200' }\nauto-join = true",
             "replaces [add]",
             4,

@@ -343,9 +343,9 @@ pub(super) struct MembersTable {
     pub(super) request: Text,
     /// The request's body.
     pub(super) body: Option<Text>,
-    /// A pattern that occurs in the response if the node with {id} or {ip} is a member. It can
+    /// The text that occurs in the response if the node with {id} or {ip} is a member. It can
     /// capture the server's own name for that node as {member}.
-    pub(super) entry: Text,
+    pub(super) entry: Patterns,
 }
 
 /// A program that runs next to each server, reads operations from its standard input and writes

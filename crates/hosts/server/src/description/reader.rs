@@ -897,8 +897,9 @@ impl Reader {
 
     fn operations(&mut self, file: &DescriptionFile) -> Option<Operations> {
         let members = file.members.as_ref().map(|table| self.member_list(table));
-        let is_named =
-            file.members.as_ref().is_some_and(|list| list.entry.0.get_ref().contains("{member}"));
+        let is_named = file.members.as_ref().is_some_and(|list| {
+            list.entry.texts().iter().all(|entry| entry.0.get_ref().contains("{member}"))
+        });
         let node: &[Placeholder] =
             if is_named { &[Id, Index, Ip, Member] } else { &[Id, Index, Ip] };
 
@@ -998,13 +999,19 @@ impl Reader {
         let endpoint = self.request("members", &table.request, table.body.as_ref(), &[]);
 
         let errors = self.errors.len();
-        let entry = self.template(&table.entry, &[Id, Index, Ip, Member], Extras::None);
-        if self.errors.len() == errors && !entry.contains(&[Id, Index, Ip]) {
+        let mut entries = Vec::new();
+        for text in table.entry.texts() {
+            entries.push(self.template(&text, &[Id, Index, Ip, Member], Extras::None));
+        }
+
+        let identifies_node =
+            !entries.is_empty() && entries.iter().all(|entry| entry.contains(&[Id, Index, Ip]));
+        if self.errors.len() == errors && !identifies_node {
             let message = "`entry` does not identify a node";
             self.error("S011", table.entry.0.span(), message, "use {id} or {ip}");
         }
 
-        MemberList { endpoint, entry: entry.into() }
+        MemberList { endpoint, entries: entries.into_iter().map(Pattern::from).collect() }
     }
 
     /// Returns an endpoint without patterns.
