@@ -20,7 +20,7 @@ pub(crate) struct Python {
     /// The number of seeds that a correct variant must pass, and within which a bug must be found
     #[arg(long, default_value_t = 34)]
     seeds: u64,
-    /// Only run a few seeds of a few variants, as CI does
+    /// Only run a few seeds of one variant, as CI does
     #[arg(long, conflicts_with_all = ["filter", "seeds"])]
     sample: bool,
     /// Measure what the clients alone reveal, without the server's Raft events
