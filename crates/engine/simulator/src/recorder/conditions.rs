@@ -1,22 +1,23 @@
 //! Evaluation of the `when` and `until` conditions of faults and scripted operations.
 //!
 //! A long run plans thousands of faults, but they wait for only a few different things. Actions that
-//! wait for the same thing therefore share a [`Watch`], which tests each event once. The cost of an
-//! event depends on the number of different conditions, and not on the length of the run.
+//! wait for the same thing therefore share a [`Watch`], which tests each event once. An event doesn't
+//! meet the watches whose actions have all fired, or whose time has yet to come. Its cost thus depends
+//! on the number of different conditions that could fire now, and not on the length of the run.
 
 mod watch;
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use squall_checker::CoverageTracker;
 use squall_history::OpId;
 use squall_scenario::{Trigger, TriggerCondition};
 use squall_system::{Nanos, NodeId, RaftEvent};
 use squall_trace::query::{Candidate, KindPrefilter};
-use squall_trace::{Event, EventKind, MessageId};
+use squall_trace::{CoveragePoint, Event, EventKind, MessageId};
 
 use crate::plan::FaultNumber;
-use watch::Watch;
+use watch::{Watch, WatchKey};
 
 /// A scenario step, such as starting a fault, that is performed when its trigger condition is met.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -82,12 +83,19 @@ impl TriggeringEvent {
 #[derive(Debug, Default)]
 pub(crate) struct Conditions {
     watches: Vec<Watch>,
+    /// The position in `watches` of the one for each condition, and of the one for each action.
+    by_key: BTreeMap<WatchKey, usize>,
+    by_action: BTreeMap<Action, usize>,
+    /// The position of each watch, ordered by the [end of its idle time](Watch::idle_until).
+    by_time: BTreeSet<(Nanos, usize)>,
     /// The number of actions that have been registered, which orders those that one event triggers.
     registered: u32,
     /// Quickly rejects events whose type cannot match any pending trigger.
     prefilter: KindPrefilter,
     /// The total number of coverage point hits at the time the conditions were last evaluated.
     hits: u64,
+    /// The number of hits at that time of each coverage point that is a trigger.
+    hits_by_point: BTreeMap<CoveragePoint, u32>,
     triggered: VecDeque<Triggered>,
     causes: BTreeMap<Action, TriggeringEvent>,
     /// The sequence number of the latest event that has triggered an action.
@@ -104,17 +112,29 @@ impl Conditions {
         from: Nanos,
         coverage: &CoverageTracker,
     ) {
-        let position = self.watches.iter().position(|watch| watch.serves(when));
-        let position = position.unwrap_or_else(|| {
-            if let Trigger::Event(query) = &when.trigger {
-                self.prefilter.add_query(query);
+        let position = *self.by_key.entry(WatchKey::of(when)).or_insert(self.watches.len());
+        if position == self.watches.len() {
+            self.watches.push(Watch::new(when));
+            match &when.trigger {
+                Trigger::Event(query) => self.prefilter.add_query(query),
+                Trigger::Coverage(point) => {
+                    self.hits_by_point.insert(*point, coverage.hit_count(*point));
+                }
+                Trigger::Call(_) => {}
             }
-            self.watches.push(Watch::new(when, coverage));
-            self.watches.len() - 1
-        });
+        }
 
+        let idle_until = self.watches[position].idle_until();
         self.watches[position].add(self.registered, action, when, from);
+        self.reschedule(position, idle_until);
+        self.by_action.insert(action, position);
         self.registered += 1;
+    }
+
+    /// Moves the watch at `position` to its place in `by_time`, given the `previous` end of its idle time.
+    fn reschedule(&mut self, position: usize, previous: Nanos) {
+        self.by_time.remove(&(previous, position));
+        self.by_time.insert((self.watches[position].idle_until(), position));
     }
 
     /// Evaluates the conditions against an event. The coverage tracker must already have observed
@@ -135,10 +155,27 @@ impl Conditions {
             return;
         }
 
+        // Show the event to each watch that isn't idle.
         let candidate = Candidate::new(event);
+        let new_hits = |point| coverage.hit_count(point) - self.hits_by_point[&point];
         let mut fired = Vec::new();
-        for watch in &mut self.watches {
-            watch.observe(&candidate, coverage, &mut fired);
+        let mut moved = Vec::new();
+        for &(idle_until, position) in self.by_time.iter().take_while(|(at, _)| *at <= event.at) {
+            let watch = &mut self.watches[position];
+            watch.observe(&candidate, new_hits, &mut fired);
+            if watch.idle_until() != idle_until {
+                moved.push((position, idle_until));
+            }
+        }
+
+        // Prepare for the next event.
+        for (position, idle_until) in moved {
+            self.reschedule(position, idle_until);
+        }
+        if has_new_hits {
+            for (point, hits) in &mut self.hits_by_point {
+                *hits = coverage.hit_count(*point);
+            }
         }
 
         fired.sort_by_key(|(order, _)| *order);
@@ -167,14 +204,77 @@ impl Conditions {
 
     /// Stops waiting for an action's trigger. Returns `false` if the action was not waiting.
     pub(crate) fn cancel(&mut self, action: Action) -> bool {
-        self.watches.iter_mut().any(|watch| watch.remove(action))
+        let Some(position) = self.by_action.remove(&action) else { return false };
+        let idle_until = self.watches[position].idle_until();
+        let was_waiting = self.watches[position].remove(action);
+        self.reschedule(position, idle_until);
+        was_waiting
     }
 
     /// Removes and returns the actions that were never triggered, each with the number of times its
     /// condition matched.
     pub(crate) fn end_fault_phase(&mut self) -> impl Iterator<Item = (Action, u32)> + use<> {
+        self.by_key.clear();
+        self.by_action.clear();
+        self.by_time.clear();
+
         let watches = std::mem::take(&mut self.watches);
         let waiting = BTreeMap::from_iter(watches.iter().flat_map(Watch::waiting));
         waiting.into_values()
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use squall_checker::InitialMembers;
+    use squall_system::NodeSet;
+    use squall_trace::{Phase, Query};
+
+    use super::*;
+
+    /// Returns the fault that fires at each of the `times` at which the trigger matches. Each fault
+    /// is given by its earliest time and its `nth`.
+    fn fire(cooldown: Nanos, faults: &[(Nanos, u32)], times: &[Nanos]) -> Vec<Vec<u32>> {
+        let members = InitialMembers { voters: NodeSet::first_n(3), learners: NodeSet::EMPTY };
+        let coverage = CoverageTracker::new(members);
+        let trigger = Trigger::Event(Query::default());
+        let when = TriggerCondition { trigger, nth: 1, after: 0, times: 1, cooldown };
+        let mut conditions = Conditions::default();
+        for (number, &(from, nth)) in (1..).zip(faults) {
+            let when = TriggerCondition { nth, ..when.clone() };
+            conditions.wait(Action::StartFault(number), &when, from, &coverage);
+        }
+
+        let observe = |&at: &Nanos| {
+            let kind = EventKind::Phase { name: Phase::Finished };
+            conditions.observe(&Event { seq: 0, at, cause: Event::NO_CAUSE, kind }, &coverage);
+
+            let mut fired = Vec::new();
+            while let Some(Triggered { action: Action::StartFault(number), .. }) =
+                conditions.take_triggered()
+            {
+                fired.push(number);
+            }
+            fired
+        };
+        times.iter().map(observe).collect()
+    }
+
+    #[test]
+    fn each_action_counts_the_matches_from_its_own_time() {
+        let fired = fire(0, &[(0, 3), (15, 1), (15, 2), (99, 1)], &[10, 20, 30, 40]);
+        assert_eq!(fired, [vec![], vec![2], vec![1, 3], vec![]]);
+    }
+
+    #[test]
+    fn cooldown_restarts_the_count_of_the_remaining_actions() {
+        let fired = fire(15, &[(0, 2), (0, 2)], &[10, 20, 30, 40, 50]);
+        assert_eq!(fired, [vec![], vec![1], vec![], vec![], vec![2]]);
+    }
+
+    #[test]
+    fn cooldown_does_not_hold_back_an_action_with_another_condition() {
+        let fired = fire(15, &[(0, 1), (0, 2), (35, 3)], &[10, 20, 30, 40, 50, 60]);
+        assert_eq!(fired, [vec![1], vec![2], vec![], vec![], vec![], vec![3]]);
     }
 }

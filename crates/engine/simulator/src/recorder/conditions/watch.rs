@@ -7,11 +7,10 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use squall_checker::CoverageTracker;
 use squall_scenario::{Trigger, TriggerCondition};
 use squall_system::Nanos;
-use squall_trace::EventKind;
 use squall_trace::query::{Candidate, KindPrefilter};
+use squall_trace::{CoveragePoint, EventKind};
 
 use super::{Action, Triggered};
 
@@ -30,6 +29,34 @@ struct Waiter {
     due: Option<u64>,
 }
 
+/// The parts of a condition that must be equal for two actions to share a watch.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct WatchKey {
+    trigger: TriggerKey,
+    /// A cooldown only holds back the actions with an identical condition, so it comes with the
+    /// other options: `nth`, `after` and `times`.
+    cooldown: Option<(Nanos, u32, Nanos, u32)>,
+}
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum TriggerKey {
+    Event(String),
+    Coverage(CoveragePoint),
+    Call(String),
+}
+
+impl WatchKey {
+    pub(super) fn of(when: &TriggerCondition) -> Self {
+        let trigger = match &when.trigger {
+            Trigger::Event(query) => TriggerKey::Event(query.as_str().to_owned()),
+            Trigger::Coverage(point) => TriggerKey::Coverage(*point),
+            Trigger::Call(method) => TriggerKey::Call(method.clone()),
+        };
+        let cooldown = (when.cooldown, when.nth, when.after, when.times);
+        WatchKey { trigger, cooldown: (when.cooldown > 0).then_some(cooldown) }
+    }
+}
+
 /// The actions that wait for one trigger.
 #[derive(Debug)]
 pub(super) struct Watch {
@@ -37,8 +64,6 @@ pub(super) struct Watch {
     when: TriggerCondition,
     /// A cheap test that rules out most events before the full filter is evaluated.
     prefilter: KindPrefilter,
-    /// For a coverage point, its number of hits at the latest event.
-    hits: u32,
     /// The number of matches so far.
     count: u64,
     /// The count at the start of the latest cooldown. No earlier match counts for any action.
@@ -55,20 +80,16 @@ pub(super) struct Watch {
 }
 
 impl Watch {
-    /// Creates a watch that [serves](Self::serves) the condition `when`.
-    pub(super) fn new(when: &TriggerCondition, coverage: &CoverageTracker) -> Self {
+    /// Creates a watch for the conditions that have the same [`WatchKey`] as `when`.
+    pub(super) fn new(when: &TriggerCondition) -> Self {
         let mut prefilter = KindPrefilter::default();
-        let mut hits = 0;
-        match &when.trigger {
-            Trigger::Event(query) => prefilter.add_query(query),
-            Trigger::Coverage(point) => hits = coverage.hit_count(*point),
-            Trigger::Call(_) => {}
+        if let Trigger::Event(query) = &when.trigger {
+            prefilter.add_query(query);
         }
 
         Watch {
             when: when.clone(),
             prefilter,
-            hits,
             count: 0,
             count_at_cooldown: 0,
             cooldown_end: 0,
@@ -79,13 +100,9 @@ impl Watch {
         }
     }
 
-    /// Returns whether an action with the condition `when` can wait here. A cooldown only holds back
-    /// the actions with an identical condition, so those need a watch of their own.
-    pub(super) fn serves(&self, when: &TriggerCondition) -> bool {
-        if self.when.cooldown > 0 || when.cooldown > 0 {
-            return self.when == *when;
-        }
-        self.when.trigger == when.trigger
+    /// Returns the time before which no match can count for any action.
+    pub(super) fn idle_until(&self) -> Nanos {
+        self.idle_until
     }
 
     /// Adds an action, for which the matches count from the time `from`.
@@ -122,22 +139,18 @@ impl Watch {
         })
     }
 
-    /// Counts an event, and moves the actions that it triggers to `fired`.
+    /// Counts an event, and moves the actions that it triggers to `fired`. `new_hits` returns how often
+    /// the event has hit a coverage point. The watch must not be idle.
     #[inline]
     pub(super) fn observe(
         &mut self,
         candidate: &Candidate<'_>,
-        coverage: &CoverageTracker,
+        new_hits: impl Fn(CoveragePoint) -> u32,
         fired: &mut Vec<(Order, Triggered)>,
     ) {
         let event = candidate.event();
-        let is_idle = event.at < self.idle_until;
         let matches = match (&self.when.trigger, &event.kind) {
-            (Trigger::Coverage(point), _) => {
-                let before = std::mem::replace(&mut self.hits, coverage.hit_count(*point));
-                self.hits - before
-            }
-            _ if is_idle => 0,
+            (Trigger::Coverage(point), _) => new_hits(*point),
             (Trigger::Event(query), kind) => {
                 u32::from(self.prefilter.may_match(kind) && query.accepts(candidate))
             }
@@ -145,7 +158,7 @@ impl Watch {
             (Trigger::Call(_), _) => 0,
         };
 
-        if matches > 0 && !is_idle {
+        if matches > 0 {
             self.count_matches(matches, event.at, fired);
         }
     }
@@ -187,49 +200,5 @@ impl Watch {
             (None, None) => Nanos::MAX,
         };
         self.idle_until = first_due.max(self.cooldown_end);
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use squall_checker::InitialMembers;
-    use squall_system::NodeSet;
-    use squall_trace::{Event, Phase, Query};
-
-    use super::*;
-
-    /// Returns the fault that fires at each of the `times` at which the trigger matches. Each fault
-    /// is given by its earliest time and its `nth`.
-    fn fire(cooldown: Nanos, faults: &[(Nanos, u32)], times: &[Nanos]) -> Vec<Vec<u32>> {
-        let members = InitialMembers { voters: NodeSet::first_n(3), learners: NodeSet::EMPTY };
-        let coverage = CoverageTracker::new(members);
-        let trigger = Trigger::Event(Query::default());
-        let when = TriggerCondition { trigger, nth: 1, after: 0, times: 1, cooldown };
-        let mut watch = Watch::new(&when, &coverage);
-        for (number, &(from, nth)) in (1..).zip(faults) {
-            let when = TriggerCondition { nth, ..when.clone() };
-            watch.add(number, Action::StartFault(number), &when, from);
-        }
-
-        let observe = |&at: &Nanos| {
-            let kind = EventKind::Phase { name: Phase::Finished };
-            let event = Event { seq: 0, at, cause: Event::NO_CAUSE, kind };
-            let mut fired = Vec::new();
-            watch.observe(&Candidate::new(&event), &coverage, &mut fired);
-            fired.into_iter().map(|(order, _)| order).collect()
-        };
-        times.iter().map(observe).collect()
-    }
-
-    #[test]
-    fn each_action_counts_the_matches_from_its_own_time() {
-        let fired = fire(0, &[(0, 3), (15, 1), (15, 2), (99, 1)], &[10, 20, 30, 40]);
-        assert_eq!(fired, [vec![], vec![2], vec![1, 3], vec![]]);
-    }
-
-    #[test]
-    fn cooldown_restarts_the_count_of_the_remaining_actions() {
-        let fired = fire(15, &[(0, 2), (0, 2)], &[10, 20, 30, 40, 50]);
-        assert_eq!(fired, [vec![], vec![1], vec![], vec![], vec![2]]);
     }
 }
