@@ -88,6 +88,17 @@ impl Request {
         self.ended_at.is_some() && !self.may_have_succeeded && !self.has_open_attempt()
     }
 
+    /// Returns the parts of the request's progress on which the [`Doubts`] depend.
+    fn standing(&self) -> Standing {
+        let removes = self.changes.iter().any(|change| matches!(change, ConfChange::Remove(_)));
+        Standing {
+            is_open: self.has_open_attempt() && (removes || self.ended_at.is_some()),
+            may_have_succeeded: self.may_have_succeeded,
+            ended_at: self.ended_at,
+            last_heard_at: self.ended_at.map(|ended_at| ended_at.max(self.answered_at)),
+        }
+    }
+
     /// Returns whether the request can have had no effect since the event `seq`.
     fn was_over_at(&self, seq: u64) -> bool {
         !self.has_open_attempt()
@@ -95,7 +106,16 @@ impl Request {
     }
 }
 
-/// The conclusions from all requests, which are derived again whenever one of them changes.
+/// The [relevant parts](Request::standing) of a request's progress.
+#[derive(PartialEq, Eq)]
+struct Standing {
+    is_open: bool,
+    may_have_succeeded: bool,
+    ended_at: Option<u64>,
+    last_heard_at: Option<u64>,
+}
+
+/// The conclusions from all requests, which are derived again whenever one's [`Standing`] changes.
 #[derive(Debug, Default)]
 struct Doubts {
     /// The nodes whose part a request may have changed since it was last settled.
@@ -117,6 +137,7 @@ pub(super) struct RequestedMembers {
     base: Configuration,
     /// The sequence number of the event that forced `base`, if one did.
     forced_at: Option<u64>,
+    /// The requests, in the order of their start, and thus of their IDs.
     requests: Vec<Request>,
     /// The configuration that the settled requests have led to.
     settled: Configuration,
@@ -191,9 +212,11 @@ impl RequestedMembers {
     /// Updates the request `id` with one of its events.
     #[cold]
     fn advance(&mut self, id: OpId, event: &Event) {
-        let Some(request) = self.requests.iter_mut().rfind(|request| request.id == id) else {
+        let Ok(position) = self.requests.binary_search_by_key(&id, |request| request.id) else {
             return;
         };
+        let request = &mut self.requests[position];
+        let standing = request.standing();
 
         let invalid = Refusal::InvalidChange.name();
         let mut settled = Vec::new();
@@ -232,6 +255,11 @@ impl RequestedMembers {
                 }
             }
             _ => return,
+        }
+
+        // A long run has thousands of requests, and most events are repeated attempts that change nothing.
+        if request.standing() == standing {
+            return;
         }
 
         let began_at = request.invoked_at;
