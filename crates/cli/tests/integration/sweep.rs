@@ -327,6 +327,18 @@ limits.duration = '300ms'
 ";
 
 #[test]
+fn explanations_survive_a_merge_from_a_log() {
+    let tmp = sweep_dir("explained-log");
+    tmp.write("stale.toml", STALE);
+    run(&tmp, "sweep manifest stale.toml --seeds 0..12 --chunk 4 --verify none -o manifest.json");
+    tmp.write("log", run(&tmp, "sweep --manifest manifest.json --out - --worker").stdout);
+
+    let merged = summary(&run(&tmp, "sweep merge --manifest manifest.json log --format json"));
+    assert_eq!(merged["verdict"], "fail", "{merged}");
+    assert!(merged["signatures"][0]["explanation"][0].is_string(), "{merged}");
+}
+
+#[test]
 fn only_examples_are_rerun_and_their_explanations_survive_merging() {
     let tmp = sweep_dir("examples");
     tmp.write("stale.toml", STALE);

@@ -216,9 +216,13 @@ impl<'a> RecordSet<'a> {
     }
 }
 
-/// Returns how far a record has come: its number of runs, and the violations of an unfinished one.
-fn progress(record: &ChunkRecord) -> (u64, Option<usize>) {
-    (record.footer.run, record.unfinished_run().map(|run| run.violations.len()))
+/// Returns how far a record has come: its number of runs, the violations of an unfinished one, and the
+/// number of its explanations.
+fn progress(record: &ChunkRecord) -> (u64, Option<usize>, usize) {
+    let unfinished = record.unfinished_run().map(|run| run.violations.len());
+    let violations = record.runs.iter().flat_map(|run| &run.violations);
+    let explained = violations.filter(|violation| !violation.explanation.is_empty()).count();
+    (record.footer.run, unfinished, explained)
 }
 
 /// Removes the parts of a record that may differ between identical runs. An unfinished seed can end

@@ -57,9 +57,9 @@ pub(crate) fn worker(context: &Context) -> Result<u8, CommandError> {
                 ));
             }
             Request::Trace(request) => {
-                let is_same = runner.and_then(|runner| runner.save_trace(&request));
+                let answer = runner.and_then(|runner| runner.save_trace(&request));
                 send_unless_signaled(last_reply(
-                    is_same.map(|is_same| Reply::Answer(is_same.into())),
+                    answer.map(|answer| Reply::Answer(serde_json::json!(answer))),
                 ));
             }
             Request::Rerun { header, job } => send(last_reply(rerun(&header, job, context))),

@@ -24,7 +24,7 @@ use squall_sweep::record::{
     SUCCESSFUL_WRITES_COUNTER, WRITES_COUNTER,
 };
 use squall_sweep::text::format_reproduce_command;
-use squall_sweep::workers::protocol::{Job, Reply, SeedsRequest, TraceRequest};
+use squall_sweep::workers::protocol::{Job, Reply, SeedsRequest, TraceAnswer, TraceRequest};
 use squall_sweep::{ChunkRecord, ManifestScenario, RunId, RunRecord, SweepManifest, VerifyPolicy};
 use squall_trace::client_history::add_to_history;
 use squall_trace::{Event, EventKind, Phase, Signature, TestVerdict, Verdict, Violation};
@@ -160,9 +160,8 @@ impl<'a> ChunkRunner<'a> {
         reported.len() > before
     }
 
-    /// Repeats a failed run, and saves its trace and its reports. Returns whether it had the same
-    /// events again.
-    pub(crate) fn save_trace(&self, request: &TraceRequest) -> Result<bool, CommandError> {
+    /// Repeats a failed run, and saves its trace and its reports.
+    pub(crate) fn save_trace(&self, request: &TraceRequest) -> Result<TraceAnswer, CommandError> {
         let TraceRequest { run, hash, signature, positions, directory } = request;
         let mut scenarios = self.scenarios.iter();
         let loaded =
@@ -171,7 +170,9 @@ impl<'a> ChunkRunner<'a> {
             })?;
         let planned = loaded.plan(run.seed, &self.manifest.set);
         let Some(directory) = directory.as_ref().map(Path::new) else {
-            return Ok(planned.clone().run_to_verdict().hash == *hash);
+            let (report, explanation) = rerun::explain(&planned);
+            let is_same = report.hash == *hash;
+            return Ok(TraceAnswer { is_same, explanation: is_same.then_some(explanation) });
         };
 
         let page = |&position: &usize| {
@@ -198,7 +199,7 @@ impl<'a> ChunkRunner<'a> {
         if !is_same {
             saved_runs::write_atomically(&directory.join(difference_marker(run)), |_| Ok(()))?;
         }
-        Ok(is_same)
+        Ok(TraceAnswer { is_same, explanation: None })
     }
 
     /// Runs one seed. If the `parent` gives up meanwhile, this sends it the `earlier` results with the

@@ -9,7 +9,7 @@ use serde::de::DeserializeOwned;
 use serde_json::{Value, json};
 use squall::internal::planned_run::PlannedRun;
 use squall::internal::recording;
-use squall_simulator::{confirm_setup_error, first_divergence};
+use squall_simulator::{RunReport, confirm_setup_error, first_divergence};
 use squall_sweep::Divergence;
 use squall_sweep::workers::Death;
 use squall_sweep::workers::protocol::{Job, Reply, Request};
@@ -27,18 +27,23 @@ pub(crate) fn perform(job: Job, run: &PlannedRun, send: &dyn Fn(Reply)) -> Value
         Job::Hash => json!(confirm_setup_error(|| run.simulate_once(&mut |_| {})).hash()),
         Job::Locate(seq) => json!(Breakpoint::locate(run, seq)),
         Job::Explain => {
-            let Ok((report, explanation)) = run.clone().run_to_verdict_with(|run| {
-                let explained =
-                    recording::run_and_explain(|observer| run.simulate_once(observer), &|_| {});
-                Ok::<_, Infallible>(explained)
-            });
-            json!(record::of_run(run, &report).with_explanation(explanation.lines()))
+            let (report, explanation) = explain(run);
+            json!(record::of_run(run, &report).with_explanation(explanation))
         }
         Job::Events => {
             let result = run.simulate_once(&mut |event| send(Reply::Event(event.to_json())));
             json!(result.hash())
         }
     }
+}
+
+/// Simulates `run` in this process, and returns its report with any lines that explain its failure.
+pub(crate) fn explain(run: &PlannedRun) -> (RunReport, Vec<String>) {
+    let Ok((report, explanation)) = run.clone().run_to_verdict_with(|run| {
+        let explained = recording::run_and_explain(|observer| run.simulate_once(observer), &|_| {});
+        Ok::<_, Infallible>(explained)
+    });
+    (report, explanation.lines())
 }
 
 fn start_worker(

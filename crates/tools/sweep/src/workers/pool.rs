@@ -26,7 +26,7 @@ use std::time::{Duration, Instant};
 use squall_scenario::Judge;
 use squall_trace::{InconclusiveCause, Signature, Verdict, Violation};
 
-use crate::workers::protocol::{Reply, Request, SeedsRequest, TraceRequest};
+use crate::workers::protocol::{Reply, Request, SeedsRequest, TraceAnswer, TraceRequest};
 use crate::workers::worker::WorkerHandle;
 use crate::workers::{CrashRecord, Death, WorkerLauncher, WorkerUsage};
 use crate::{ChunkRecord, ChunkSpec, RecordSet, RunId, RunRecord, RunTotals, SweepManifest};
@@ -55,8 +55,8 @@ pub enum PoolEvent {
     Traced {
         /// The request for the trace.
         request: TraceRequest,
-        /// Whether the run had the same events again, or the reason why it could not be repeated.
-        is_same: Result<bool, String>,
+        /// The result, or the reason why the run could not be repeated.
+        answer: Result<TraceAnswer, String>,
     },
 }
 
@@ -327,12 +327,14 @@ impl<'a> WorkerPool<'a> {
         match (worker.task.take(), reply) {
             (None, _) => {}
             (Some(Task::Trace(request)), reply) => {
-                let is_same = match reply {
-                    Some(Reply::Answer(answer)) => Ok(answer == true),
+                let answer = match reply {
+                    Some(Reply::Answer(answer)) => {
+                        serde_json::from_value(answer).map_err(|error| error.to_string())
+                    }
                     Some(Reply::Error { message, .. }) => Err(message),
                     _ => Err("the worker has died".to_owned()),
                 };
-                self.events.push_back(PoolEvent::Traced { request, is_same });
+                self.events.push_back(PoolEvent::Traced { request, answer });
             }
             (Some(turn @ Task::Turn(_)), None) if self.is_abandoning => {
                 self.report_unfinished(Worker { task: Some(turn), ..worker });

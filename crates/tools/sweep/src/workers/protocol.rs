@@ -32,8 +32,8 @@ pub enum Request {
     /// [`Reply::Record`]. Before a seed is repeated, there is a record that has it as unfinished. If
     /// stdin is closed in the middle of a seed, such a record is the last reply.
     Seeds(SeedsRequest),
-    /// Repeats a failed run of the sweep, and saves its trace. The reply is a [`Reply::Answer`] that
-    /// says whether the run had the same events.
+    /// Repeats a failed run of the sweep, and saves its trace. The reply is a [`Reply::Answer`] with
+    /// a [`TraceAnswer`].
     Trace(TraceRequest),
     /// Repeats one run. The last reply is a [`Reply::Answer`].
     Rerun {
@@ -70,8 +70,17 @@ pub struct TraceRequest {
     pub signature: Option<Signature>,
     /// The positions of the violations that each need an HTML report, counting from 0.
     pub positions: Vec<usize>,
-    /// The sweep's results directory. Without one, the run is only repeated.
+    /// The sweep's results directory. Without one, the run is only repeated and explained.
     pub directory: Option<OsString>,
+}
+
+/// The result of a [`TraceRequest`].
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct TraceAnswer {
+    /// Whether the run had the same events again.
+    pub is_same: bool,
+    /// The lines that explain the run's first violation, if there is no directory in which to save them.
+    pub explanation: Option<Vec<String>>,
 }
 
 /// The purpose of a rerun, which determines its answer.

@@ -9,8 +9,9 @@
 use std::collections::BTreeMap;
 use std::time::Duration;
 
+use squall_sweep::workers::protocol::TraceAnswer;
 use squall_sweep::workers::{PoolEvent, WorkerPool};
-use squall_sweep::{ChunkRecord, EarlyEnd, FailureLimit, RecordSet, SweepSummary};
+use squall_sweep::{ChunkRecord, EarlyEnd, FailureLimit, RecordSet, RunId, SweepSummary};
 
 use super::args::SweepArgs;
 use super::progress::SweepProgress;
@@ -153,11 +154,40 @@ impl Driver<'_> {
                 "warning: a worker died in chunk {chunk}; rerunning its seeds one at a time\n  \
                  cause: {cause}"
             )),
-            PoolEvent::Traced { request, is_same } => {
+            PoolEvent::Traced { request, answer } => {
+                if let Ok(TraceAnswer { explanation: Some(lines), .. }) = &answer {
+                    self.add_explanation(&request.run, lines);
+                }
+
+                let is_same = answer.map(|answer| answer.is_same);
                 if let Some(line) = self.traces.on_rerun(&request, is_same) {
                     self.progress.println(&line);
                 }
             }
+        }
+    }
+
+    /// Adds the `lines` that explain a `run` to its record, and saves that again. A sweep without a
+    /// results directory has no other place for them.
+    fn add_explanation(&mut self, run: &RunId, lines: &[String]) {
+        let manifest = self.set.manifest();
+        let Some(chunk) = manifest.chunk_containing(&run.scenario, run.seed) else { return };
+        let open = self.open_records.get(&chunk).cloned();
+        let is_open = open.is_some();
+        let Some(mut record) = open.or_else(|| self.set.get(chunk)) else { return };
+
+        let own = record.runs.iter_mut().find(|own| own.seed == Some(run.seed));
+        let Some(violation) = own.and_then(|own| own.violations.first_mut()) else { return };
+        if !violation.explanation.is_empty() {
+            return;
+        }
+        violation.explanation = lines.to_vec();
+
+        self.save(&record);
+        if is_open {
+            self.open_records.insert(chunk, record);
+        } else {
+            self.set.insert(record);
         }
     }
 
@@ -191,7 +221,8 @@ impl Driver<'_> {
 
         // A partial record is rewritten after each turn, but a log can't take that many copies.
         let is_complete = !manifest.is_partial(&record);
-        let is_checkpoint = self.sink.directory().is_some() && results.footer.run > 0;
+        let ends_turn = results.footer.run > 0 && results.unfinished_run().is_none();
+        let is_checkpoint = self.sink.directory().is_some() && ends_turn;
         if is_complete || is_checkpoint || self.progress.has_news(results) {
             self.save(&record);
         }
