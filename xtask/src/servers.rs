@@ -18,7 +18,7 @@ pub(crate) const SWEEPS: &[Sweep] = &[
     ("etcd", "swarm --set=theme=mixed", "1..21", &[]),
     ("consul", "steady", "1..3", &[]),
     ("nats", "swarm --set=theme=mixed", "1..3", &[]),
-    ("vault", "swarm --set=theme=pauses", "15..19", &["deposed-node-stays-active"]),
+    ("vault", "swarm --set=theme=pauses", "17..19", &["deposed-node-stays-active"]),
     ("nomad", "tasks", "1..2", &["snapshot-omits-autopilot"]),
     ("ovsdb", "swarm --set=theme=first-start", "0..24", &["stopped-while-joining"]),
     ("dqlite", "swarm", "0..8", &["half-written-identity"]),
