@@ -54,6 +54,8 @@ enum Input {
     Triggers(&'static str),
     /// `triggers.toml` for storage calls, and the example in Go. The built-in node has no such calls.
     CallTriggers,
+    /// `triggers.toml`, with a script of `n` seconds in which no two faults have the same condition.
+    Script,
     /// `trace.jsonl.zst`, from a failing run of `n` seconds.
     Trace,
     /// `history.edn`, with `n` operations.
@@ -133,6 +135,7 @@ fn simulations() -> Vec<Row> {
         triggers("event triggers for {n} s", r#""k:msg.send node:n9""#),
         triggers("text triggers for {n} s", r#""no-such-text""#),
         triggers("counting triggers for {n} s", r#"{ event = "k:msg.send", nth = 100000000 }"#),
+        longer("different triggers for {n} s", 60, Input::Script, "triggers.toml"),
         longer("call triggers for {n} s", 20, Input::CallTriggers, "triggers.toml --sut exec:./kv"),
         route("route: tokio, {n} s", Input::Adapters, "openraft-0.9"),
         route("route: Go, {n} s", Input::Go, "exec:./kv"),
@@ -280,6 +283,15 @@ impl Input {
             Input::CallTriggers => {
                 Input::Triggers(r#"{ call = "*", nth = 100000000 }"#).prepare(sh, squall, size)?;
                 Input::Go.prepare(sh, squall, size)?;
+            }
+            Input::Script => {
+                let mut scenario = LIGHT.to_owned();
+                for millis in (0..size * 1000).step_by(250) {
+                    let when = format!("event = 'k:msg.send', after = '{millis}ns', every = '1s'");
+                    let fault = format!("at = '{millis}ms', for = '1ms', when = {{ {when} }}");
+                    scenario += &format!("[[fault]]\npause = {{ {fault}, target = 'any' }}\n");
+                }
+                sh.write_file("triggers.toml", scenario)?;
             }
             Input::Trace => {
                 let options = format!("--set limits.duration={size}s --trace trace.jsonl.zst");
