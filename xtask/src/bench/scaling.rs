@@ -289,7 +289,8 @@ impl Input {
                 for millis in (0..size * 1000).step_by(250) {
                     let when = format!("event = 'k:msg.send', after = '{millis}ns', every = '1s'");
                     let fault = format!("at = '{millis}ms', for = '1ms', when = {{ {when} }}");
-                    scenario += &format!("[[fault]]\npause = {{ {fault}, target = 'any' }}\n");
+                    scenario += "[[fault]]\noptional = true\n";
+                    scenario += &format!("pause = {{ {fault}, target = 'any' }}\n");
                 }
                 sh.write_file("triggers.toml", scenario)?;
             }
