@@ -36,6 +36,11 @@ pub trait EffectFilter {
         let _ = config;
     }
 
+    /// Modifies the startup information that the node receives.
+    fn misinform(&self, boot: BootContext) -> BootContext {
+        boot
+    }
+
     /// Passes an input to the node.
     fn handle(&mut self, node: &mut RaftNode, now: Nanos, input: NodeInput, effects: &Effects) {
         node.handle(now, input, effects);
@@ -63,6 +68,13 @@ impl EffectFilter for InjectionPoint {
     fn misconfigure(&self, config: &mut Config) {
         if let InjectionPoint::Options(change) = self {
             change(config);
+        }
+    }
+
+    fn misinform(&self, boot: BootContext) -> BootContext {
+        match self {
+            InjectionPoint::Boot(change) => change(boot),
+            _ => boot,
         }
     }
 
@@ -116,9 +128,9 @@ impl System for BuggyNode {
 
         let mut options = config.node;
         filter.misconfigure(&mut options);
+        let boot = filter.misinform(boot);
 
         let node = match config.injection {
-            InjectionPoint::Boot(change) => RaftNode::boot(&options, change(boot), effects)?,
             InjectionPoint::Startup(start) => start(&options, boot, effects)?,
             _ => RaftNode::boot(&options, boot, effects)?,
         };
