@@ -8,19 +8,18 @@ use squall_checker::{Checker, InitialMembers, Seat};
 use squall_node::RaftNode;
 use squall_scenario::Plan;
 use squall_system::options::SECOND;
-use squall_system::{Halt, HaltReason, Input, Nanos, NodeSet, System};
+use squall_system::{BootContext, Halt, HaltReason, Input, Nanos, NodeSet, StartMode, System};
 
 /// The time at which a bug strikes.
 const ONSET: Nanos = 2 * SECOND;
 
 /// The seats that the built-in node can't have, because it has no tiers, and its own configurations settle
-/// who is a member. The full table has them in the contexts `directed-proxy`, `peer-expelled`,
-/// `peer-in-doubt` and `removal-timed-out`.
-const ONLY_FOR_SERVERS: [Seat; 4] = [Seat::Tier, Seat::Unlisted, Seat::MayBeAdded, Seat::InDoubt];
+/// who is a member. The full table has them, as `bug_table/seats.rs` in the tests of `squall-cli` shows.
+const ONLY_FOR_SERVERS: [Seat; 3] = [Seat::Tier, Seat::MayBeAdded, Seat::InDoubt];
 
 /// Each context has a name, the seat of n3 at the onset, the keys of its scenario, and the results of the
 /// bugs `ClaimsRemoval` and `GoesDeaf`. A result is the start of a signature, or `pass` and the exemptions.
-const CONTEXTS: [(&str, Seat, &str, [&str; 2]); 8] = [
+const CONTEXTS: [(&str, Seat, &str, [&str; 2]); 9] = [
     ("spare", Seat::Outside, "cluster = { nodes = 2, spares = 1 }", ["pass", "pass"]),
     (
         "its addition timed out",
@@ -35,6 +34,12 @@ const CONTEXTS: [(&str, Seat, &str, [&str; 2]); 8] = [
     ),
     ("voter", Seat::Voter, "cluster.nodes = 3", ["sut/halt#removed", "liveness/"]),
     ("learner", Seat::Learner, "cluster = { nodes = 2, learners = 1 }", ["sut/halt#removed", "liveness/"]),
+    (
+        "a learner that nobody adds",
+        Seat::Unlisted,
+        "cluster = { nodes = 1, learners = 2 }",
+        ["sut/halt#removed", "pass"],
+    ),
     (
         "added",
         Seat::Voter,
@@ -69,6 +74,42 @@ const CONTEXTS: [(&str, Seat, &str, [&str; 2]); 8] = [
     ),
 ];
 
+/// Gives n3 the bug `B`, in a system that only starts with its first learner, and leaves the others out.
+#[derive(Default)]
+struct OneLearnerAtFirst<B>(B);
+
+impl<B: EffectFilter> EffectFilter for OneLearnerAtFirst<B> {
+    fn misinform(&self, mut boot: BootContext) -> BootContext {
+        if let StartMode::Bootstrap { voters, learners } = boot.start {
+            let learners: NodeSet = learners.iter().take(1).collect();
+            boot.start = if voters.union(learners).contains(boot.id) {
+                StartMode::Bootstrap { voters, learners }
+            } else {
+                StartMode::Join
+            };
+        }
+        boot
+    }
+
+    fn handle(&mut self, node: &mut RaftNode, now: Nanos, input: NodeInput, effects: &Effects) {
+        self.0.handle(node, now, input, effects);
+    }
+
+    fn flush(&mut self, node: &mut RaftNode, now: Nanos, effects: &Effects) {
+        self.0.flush(node, now, effects);
+    }
+}
+
+/// Returns the system under test, with the bug `B`.
+fn system<B: EffectFilter + Default + 'static>() -> InjectionPoint {
+    InjectionPoint::Filter(|| Box::new(OneLearnerAtFirst::<B>::default()))
+}
+
+#[derive(Default)]
+struct NoBug;
+
+impl EffectFilter for NoBug {}
+
 /// Makes n3 exit at the onset, as if it had been removed.
 #[derive(Default)]
 struct ClaimsRemoval {
@@ -86,6 +127,7 @@ impl EffectFilter for ClaimsRemoval {
 }
 
 /// Makes n3 ignore its peers from the onset on.
+#[derive(Default)]
 struct GoesDeaf;
 
 impl EffectFilter for GoesDeaf {
@@ -114,7 +156,7 @@ fn seat_at_onset(context: &str) -> Seat {
     let learners = NodeSet::first_n(cluster.nodes + cluster.learners).difference(voters);
 
     let mut checker = Checker::new(InitialMembers { voters, learners });
-    squall_bugs::run_with_injection(InjectionPoint::Options(|_| {}), &plan, &mut |event| {
+    squall_bugs::run_with_injection(system::<NoBug>(), &plan, &mut |event| {
         if event.at < ONSET {
             checker.observe(event);
         }
@@ -145,16 +187,13 @@ fn every_seat_has_a_context() {
 #[test]
 fn correct_node_passes_in_every_context_without_an_exemption() {
     for (name, _, context, _) in CONTEXTS {
-        assert_eq!(result_of(context, InjectionPoint::Options(|_| {})), "pass", "{name}");
+        assert_eq!(result_of(context, system::<NoBug>()), "pass", "{name}");
     }
 }
 
 #[test]
 fn no_context_hides_a_bug_in_silence() {
-    let bugs = [
-        InjectionPoint::Filter(|| Box::new(ClaimsRemoval::default())),
-        InjectionPoint::Filter(|| Box::new(GoesDeaf)),
-    ];
+    let bugs = [system::<ClaimsRemoval>(), system::<GoesDeaf>()];
     for (name, _, context, results) in CONTEXTS {
         for (bug, expected) in bugs.into_iter().zip(results) {
             let result = result_of(context, bug);

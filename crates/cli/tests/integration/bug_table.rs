@@ -15,6 +15,7 @@
 //! SQUALL_CELLS='bit-rot joined+no-events/mute */usurp' cargo test -p squall-cli -- --ignored --nocapture every_cell
 //! ```
 
+mod seats;
 mod table;
 
 use std::collections::BTreeSet;
