@@ -56,6 +56,8 @@ enum Input {
     CallTriggers,
     /// `triggers.toml`, with a script of `n` seconds in which no two faults have the same condition.
     Script,
+    /// `triggers.toml`, with a script of `n` seconds in which each fault waits for its own commit index.
+    IndexScript,
     /// `trace.jsonl.zst`, from a failing run of `n` seconds.
     Trace,
     /// `history.edn`, with `n` operations.
@@ -136,6 +138,7 @@ fn simulations() -> Vec<Row> {
         triggers("text triggers for {n} s", r#""no-such-text""#),
         triggers("counting triggers for {n} s", r#"{ event = "k:msg.send", nth = 100000000 }"#),
         longer("different triggers for {n} s", 60, Input::Script, "triggers.toml"),
+        longer("index triggers for {n} s", 60, Input::IndexScript, "triggers.toml"),
         longer("call triggers for {n} s", 20, Input::CallTriggers, "triggers.toml --sut exec:./kv"),
         route("route: tokio, {n} s", Input::Adapters, "openraft-0.9"),
         route("route: Go, {n} s", Input::Go, "exec:./kv"),
@@ -289,6 +292,15 @@ impl Input {
                 for millis in (0..size * 1000).step_by(250) {
                     let when = format!("event = 'k:msg.send', after = '{millis}ns', every = '1s'");
                     let fault = format!("at = '{millis}ms', for = '1ms', when = {{ {when} }}");
+                    scenario += "[[fault]]\noptional = true\n";
+                    scenario += &format!("pause = {{ {fault}, target = 'any' }}\n");
+                }
+                sh.write_file("triggers.toml", scenario)?;
+            }
+            Input::IndexScript => {
+                let mut scenario = LIGHT.to_owned();
+                for index in (5..size * 20).step_by(5) {
+                    let fault = format!("when = 'k:raft.commit index:>={index}', for = '1ms'");
                     scenario += "[[fault]]\noptional = true\n";
                     scenario += &format!("pause = {{ {fault}, target = 'any' }}\n");
                 }

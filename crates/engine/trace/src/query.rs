@@ -29,6 +29,7 @@
 //! Ranges of the form `a..b` include both ends, and either end may be omitted.
 
 mod audit;
+mod index;
 
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
@@ -47,6 +48,7 @@ use crate::subject::{FaultId, MessageId};
 use crate::text::{format_event_line, format_log_line};
 
 pub use audit::{FilterAudit, RunSize};
+pub use index::QueryIndex;
 
 /// An error in an event filter.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -145,12 +147,23 @@ fn normalize(text: &str) -> String {
     text.to_lowercase().replace(char::is_control, " ")
 }
 
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Number {
     Term,
     Index,
     Seq,
     Time,
+}
+
+impl Number {
+    fn of(self, event: &Event) -> Option<u64> {
+        match self {
+            Number::Term => event.kind.subject().term.map(|term| RaftTerm(term).number()),
+            Number::Index => event.kind.subject().index,
+            Number::Seq => Some(event.seq),
+            Number::Time => Some(event.at),
+        }
+    }
 }
 
 /// An inclusive range.
@@ -479,12 +492,7 @@ impl Predicate {
                 kind,
                 EventKind::Raft { raft_event: RaftEvent::Append { kind, .. }, .. } if kind == wanted
             ),
-            Predicate::Number(Number::Seq, range) => range.contains(Some(event.seq)),
-            Predicate::Number(Number::Time, range) => range.contains(Some(event.at)),
-            Predicate::Number(Number::Term, range) => {
-                range.contains(about().term.map(|term| RaftTerm(term).number()))
-            }
-            Predicate::Number(Number::Index, range) => range.contains(about().index),
+            Predicate::Number(number, range) => range.contains(number.of(event)),
             Predicate::Text(text) => text.is_in_normalized(candidate.normalized_line()),
             Predicate::Wording(wanted) => kind
                 .violation()

@@ -2,8 +2,9 @@
 //!
 //! A long run plans thousands of faults, but they wait for only a few different things. Actions that
 //! wait for the same thing therefore share a [`Watch`], which tests each event once. An event doesn't
-//! meet the watches whose actions have all fired, or whose time has yet to come. Its cost thus depends
-//! on the number of different conditions that could fire now, and not on the length of the run.
+//! meet the watches whose actions have all fired, or whose time has yet to come. A [`QueryIndex`] also
+//! keeps it from those that wait for another index, term or ID. Its cost thus depends on the number
+//! of different conditions that it could fire, and not on the length of the run.
 
 mod watch;
 
@@ -13,7 +14,7 @@ use squall_checker::CoverageTracker;
 use squall_history::OpId;
 use squall_scenario::{Trigger, TriggerCondition};
 use squall_system::{Nanos, NodeId, RaftEvent};
-use squall_trace::query::{Candidate, KindPrefilter};
+use squall_trace::query::{Candidate, KindPrefilter, QueryIndex};
 use squall_trace::{CoveragePoint, Event, EventKind, MessageId};
 
 use crate::plan::FaultNumber;
@@ -86,8 +87,13 @@ pub(crate) struct Conditions {
     /// The position in `watches` of the one for each condition, and of the one for each action.
     by_key: BTreeMap<WatchKey, usize>,
     by_action: BTreeMap<Action, usize>,
-    /// The position of each watch, ordered by the [end of its idle time](Watch::idle_until).
-    by_time: BTreeSet<(Nanos, usize)>,
+    /// The position of each watch that was idle at the latest event, ordered by the
+    /// [end of its idle time](Watch::idle_until).
+    idle: BTreeSet<(Nanos, usize)>,
+    /// The positions of the other watches.
+    active: QueryIndex,
+    /// A buffer for the positions of the watches that an event meets.
+    met: Vec<usize>,
     /// The number of actions that have been registered, which orders those that one event triggers.
     registered: u32,
     /// Quickly rejects events whose type cannot match any pending trigger.
@@ -131,10 +137,11 @@ impl Conditions {
         self.registered += 1;
     }
 
-    /// Moves the watch at `position` to its place in `by_time`, given the `previous` end of its idle time.
+    /// Makes the watch at `position` idle until its time has come, given the `previous` end of its idle time.
     fn reschedule(&mut self, position: usize, previous: Nanos) {
-        self.by_time.remove(&(previous, position));
-        self.by_time.insert((self.watches[position].idle_until(), position));
+        self.active.remove(position);
+        self.idle.remove(&(previous, position));
+        self.idle.insert((self.watches[position].idle_until(), position));
     }
 
     /// Evaluates the conditions against an event. The coverage tracker must already have observed
@@ -155,23 +162,31 @@ impl Conditions {
             return;
         }
 
-        // Show the event to each watch that isn't idle.
+        while let Some(&(idle_until, position)) = self.idle.first()
+            && idle_until <= event.at
+        {
+            self.idle.pop_first();
+            self.active.insert(position);
+        }
+
+        // Show the event to each active watch that it could match.
         let candidate = Candidate::new(event);
         let new_hits = |point| coverage.hit_count(point) - self.hits_by_point[&point];
         let mut fired = Vec::new();
-        let mut moved = Vec::new();
-        for &(idle_until, position) in self.by_time.iter().take_while(|(at, _)| *at <= event.at) {
+        self.active.find(event, &mut self.met);
+        for &position in &self.met {
             let watch = &mut self.watches[position];
             watch.observe(&candidate, new_hits, &mut fired);
-            if watch.idle_until() != idle_until {
-                moved.push((position, idle_until));
+
+            if watch.idle_until() > event.at {
+                self.active.remove(position);
+                self.idle.insert((watch.idle_until(), position));
+            } else if let Some(query) = watch.query() {
+                self.active.learn_from(position, query, event);
             }
         }
 
         // Prepare for the next event.
-        for (position, idle_until) in moved {
-            self.reschedule(position, idle_until);
-        }
         if has_new_hits {
             for (point, hits) in &mut self.hits_by_point {
                 *hits = coverage.hit_count(*point);
@@ -216,7 +231,8 @@ impl Conditions {
     pub(crate) fn end_fault_phase(&mut self) -> impl Iterator<Item = (Action, u32)> + use<> {
         self.by_key.clear();
         self.by_action.clear();
-        self.by_time.clear();
+        self.idle.clear();
+        self.active = QueryIndex::default();
 
         let watches = std::mem::take(&mut self.watches);
         let waiting = BTreeMap::from_iter(watches.iter().flat_map(Watch::waiting));

@@ -10,7 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use squall_scenario::{Trigger, TriggerCondition};
 use squall_system::Nanos;
 use squall_trace::query::{Candidate, KindPrefilter};
-use squall_trace::{CoveragePoint, EventKind};
+use squall_trace::{CoveragePoint, EventKind, Query};
 
 use super::{Action, Triggered};
 
@@ -103,6 +103,14 @@ impl Watch {
     /// Returns the time before which no match can count for any action.
     pub(super) fn idle_until(&self) -> Nanos {
         self.idle_until
+    }
+
+    /// Returns the filter, if the trigger is an event.
+    pub(super) fn query(&self) -> Option<&Query> {
+        match &self.when.trigger {
+            Trigger::Event(query) => Some(query),
+            Trigger::Coverage(_) | Trigger::Call(_) => None,
+        }
     }
 
     /// Adds an action, for which the matches count from the time `from`.
