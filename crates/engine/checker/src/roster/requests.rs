@@ -8,6 +8,8 @@
 //! then added again. The first may still arrive, so a correct cluster can end up with or without n4. The
 //! same goes for two requests that overlap, because their replies don't show which took effect last.
 
+use std::collections::BTreeSet;
+
 use squall_history::OpId;
 use squall_system::{AdminRequest, ConfChange, NodeId, NodeSet, Refusal};
 use squall_trace::{Event, EventKind, Phase, ReplyKind, SystemContract};
@@ -101,8 +103,11 @@ impl Request {
 
     /// Returns whether the request can have had no effect since the event `seq`.
     fn was_over_at(&self, seq: u64) -> bool {
-        !self.has_open_attempt()
-            && self.ended_at.is_some_and(|ended_at| ended_at.max(self.answered_at) < seq)
+        !self.has_open_attempt() && self.was_last_heard_of_before(seq)
+    }
+
+    fn was_last_heard_of_before(&self, seq: u64) -> bool {
+        self.ended_at.is_some_and(|ended_at| ended_at.max(self.answered_at) < seq)
     }
 }
 
@@ -115,8 +120,31 @@ struct Standing {
     last_heard_at: Option<u64>,
 }
 
-/// The conclusions from all requests, which are derived again whenever one's [`Standing`] changes.
+/// Some of the requests to remove each node.
 #[derive(Debug, Default)]
+struct Removals {
+    requests: PerNode<BTreeSet<OpId>>,
+    /// The nodes that have any.
+    nodes: NodeSet,
+}
+
+impl Removals {
+    /// Adds `request` for each node that it removes if it `belongs` here, and otherwise takes it out.
+    fn update(&mut self, request: &Request, belongs: bool) {
+        for change in &request.changes {
+            let ConfChange::Remove(node) = *change else { continue };
+            if belongs {
+                self.requests[node].insert(request.id);
+                self.nodes.insert(node);
+            } else if self.requests[node].remove(&request.id) && self.requests[node].is_empty() {
+                self.nodes.remove(node);
+            }
+        }
+    }
+}
+
+/// The conclusions from all requests, which are derived again whenever one's [`Standing`] changes.
+#[derive(Debug, Default, PartialEq)]
 struct Doubts {
     /// The nodes whose part a request may have changed since it was last settled.
     nodes: NodeSet,
@@ -124,8 +152,6 @@ struct Doubts {
     uncertain: NodeSet,
     /// The nodes that an unconfirmed attempt may have removed, or still may.
     removable: NodeSet,
-    /// The nodes whose removal has been requested, and not refused.
-    removals: NodeSet,
     /// The settled configuration, without the `uncertain` voters.
     configuration: Configuration,
 }
@@ -139,6 +165,13 @@ pub(super) struct RequestedMembers {
     forced_at: Option<u64>,
     /// The requests, in the order of their start, and thus of their IDs.
     requests: Vec<Request>,
+    /// The positions of the requests that no later success has made irrelevant. A long run has thousands
+    /// of others, which only count through `removals` and `open_removals`.
+    recent: BTreeSet<usize>,
+    /// The removals that have not been refused.
+    removals: Removals,
+    /// The removals with an attempt that may still take effect.
+    open_removals: Removals,
     /// The configuration that the settled requests have led to.
     settled: Configuration,
     /// For each node, the sequence number of the event that has last settled its part.
@@ -206,6 +239,7 @@ impl RequestedMembers {
             answered: 0,
             answered_at: 0,
         });
+        self.reconsider(self.requests.len() - 1);
         self.update_doubts();
     }
 
@@ -263,11 +297,24 @@ impl RequestedMembers {
         }
 
         let began_at = request.invoked_at;
+        self.reconsider(position);
         for change in settled {
+            // A request that a later one has overtaken also overlaps with those in between.
+            if began_at < self.settling_began_at[change.node()] {
+                self.recent.extend(0..self.requests.len());
+            }
             self.settling_began_at[change.node()] = began_at;
             self.settle(event.seq, change);
         }
         self.update_doubts();
+    }
+
+    /// Takes note of a change in the [`Standing`] of the request at `position`.
+    fn reconsider(&mut self, position: usize) {
+        let request = &self.requests[position];
+        self.recent.insert(position);
+        self.removals.update(request, !request.is_void());
+        self.open_removals.update(request, request.has_open_attempt());
     }
 
     /// Records that the event `seq` has shown that a `change` was made.
@@ -297,6 +344,13 @@ impl RequestedMembers {
         self.forced_at = Some(seq);
         self.requests.retain(|request| request.ended_at.is_none());
 
+        self.recent.clear();
+        self.removals = Removals::default();
+        self.open_removals = Removals::default();
+        for position in 0..self.requests.len() {
+            self.reconsider(position);
+        }
+
         self.settled = configuration;
         for node in all.iter() {
             self.settled_at[node] = seq;
@@ -307,14 +361,19 @@ impl RequestedMembers {
     }
 
     fn update_doubts(&mut self) {
-        let mut doubts = Doubts { configuration: self.settled, ..Doubts::default() };
-        for request in self.requests.iter().filter(|request| !request.is_void()) {
-            for change in &request.changes {
+        let removable = self.open_removals.nodes;
+        let mut doubts = Doubts { configuration: self.settled, removable, ..Doubts::default() };
+
+        let mut recent = std::mem::take(&mut self.recent);
+        recent.retain(|&position| self.is_relevant(&self.requests[position]));
+        self.recent = recent;
+
+        for request in self.recent.iter().map(|&position| &self.requests[position]) {
+            for &change in &request.changes {
                 let node = change.node();
                 let before = Part::of(node, &self.settled);
-                let after = Part::after(*change);
-                let is_unsettled =
-                    request.invoked_at >= self.settled_at[node] && !request.has_succeeded;
+                let after = Part::after(change);
+                let is_unsettled = self.is_unsettled(request, node);
 
                 if is_unsettled && after != before {
                     doubts.nodes.insert(node);
@@ -324,19 +383,33 @@ impl RequestedMembers {
                     }
                 }
 
-                if after == Part::Absent {
-                    doubts.removals.insert(node);
-                    let overlaps = before != Part::Absent
-                        && !request.was_over_at(self.settling_began_at[node]);
-                    if request.has_open_attempt()
-                        || request.may_have_succeeded && (is_unsettled || overlaps)
-                    {
-                        doubts.removable.insert(node);
-                    }
+                let overlaps = before != Part::Absent && self.overlaps_settling(request, node);
+                if after == Part::Absent && request.may_have_succeeded && (is_unsettled || overlaps)
+                {
+                    doubts.removable.insert(node);
                 }
             }
         }
         self.doubts = doubts;
+    }
+
+    /// Returns whether `request` can cast any doubt, other than by an open attempt.
+    fn is_relevant(&self, request: &Request) -> bool {
+        let mut nodes = request.changes.iter().map(|change| change.node());
+        !request.is_void()
+            && nodes.any(|node| {
+                self.is_unsettled(request, node) || self.overlaps_settling(request, node)
+            })
+    }
+
+    /// Returns whether `request` began after the part of `node` was last settled, and has not succeeded.
+    fn is_unsettled(&self, request: &Request, node: NodeId) -> bool {
+        request.invoked_at >= self.settled_at[node] && !request.has_succeeded
+    }
+
+    /// Returns whether `request` has been active since the start of the one that last settled `node`.
+    fn overlaps_settling(&self, request: &Request, node: NodeId) -> bool {
+        !request.was_last_heard_of_before(self.settling_began_at[node])
     }
 }
 
@@ -367,7 +440,7 @@ impl RequestedMembers {
     /// Returns the nodes whose removal has ever been requested, and not refused.
     #[inline]
     pub(super) fn removals(&self) -> NodeSet {
-        self.doubts.removals
+        self.removals.nodes
     }
 
     /// Returns whether an unconfirmed attempt may have removed `node`, or still may.
@@ -459,6 +532,61 @@ impl RequestedMembers {
         match self.forced_at {
             Some(seq) => (format!("the members were forced to be {}", self.base.voters), Some(seq)),
             None => ("nobody has asked for that".to_owned(), None),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proptest::prelude::*;
+    use squall_system::ConfTransition;
+
+    use super::*;
+
+    /// Returns an event of one of the `started` requests, or else the start of another.
+    fn step(action: u8, choice: u64, started: &mut u64) -> EventKind {
+        let id = OpId { client: 0, number: 1 + choice % (*started).max(1) };
+        let reply =
+            |result| EventKind::Reply { node: 1, request: id.request_id(1), result, error: None };
+        let change = match action {
+            0 => ConfChange::Remove(3),
+            1 => ConfChange::AddVoter(3),
+            2 => return EventKind::Attempt { id, to: 1, attempt: 1 },
+            3 => return reply(ReplyKind::Ok),
+            4 => return reply(ReplyKind::Refused),
+            5 => return EventKind::AdminFailed { id, error: "timeout".into() },
+            _ => return EventKind::AdminDone { id },
+        };
+
+        *started += 1;
+        let id = OpId { client: 0, number: *started };
+        let transition = ConfTransition::Auto;
+        let admin = AdminRequest::Reconfigure { changes: vec![change], transition };
+        EventKind::AdminInvoke { id, admin: Box::new(admin) }
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig::with_cases(5_000))]
+
+        #[test]
+        fn setting_old_requests_aside_changes_no_conclusion(
+            steps in prop::collection::vec((0..8_u8, 0..60_u64), 0..30),
+        ) {
+            let initial = InitialMembers { voters: NodeSet::first_n(3), learners: NodeSet::EMPTY };
+            let mut members = RequestedMembers::new(initial);
+            let mut thorough = RequestedMembers::new(initial);
+            let mut started = 0;
+            for (seq, (action, choice)) in (1..).zip(steps) {
+                let kind = step(action, choice, &mut started);
+                let event = Event { seq, at: seq, cause: Event::NO_CAUSE, kind };
+                members.observe(&event);
+                thorough.observe(&event);
+
+                (0..thorough.requests.len()).for_each(|position| thorough.reconsider(position));
+                thorough.update_doubts();
+                prop_assert_eq!(&members.doubts, &thorough.doubts);
+                prop_assert_eq!(members.removals(), thorough.removals());
+            }
         }
     }
 }
