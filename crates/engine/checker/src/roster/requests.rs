@@ -529,8 +529,12 @@ impl RequestedMembers {
             );
         }
 
+        let mut refused = self.requests.iter().filter(|request| request.is_void());
         match self.forced_at {
             Some(seq) => (format!("the members were forced to be {}", self.base.voters), Some(seq)),
+            None if refused.any(|request| request.change_of(node).is_some()) => {
+                ("any request for that has been refused".to_owned(), None)
+            }
             None => ("nobody has asked for that".to_owned(), None),
         }
     }

@@ -124,6 +124,20 @@ fn confirmed_change_must_last() {
 }
 
 #[test]
+fn refused_change_must_have_no_effect() {
+    let id = OpId { client: 0, number: 1 };
+    let request = id.request_id(1);
+    let mut run = servers();
+    run.start(4).begin_change(1, AddVoter(4));
+    run.event(EventKind::Reply { node: 1, request, result: ReplyKind::Refused, error: None });
+    run.event(EventKind::AdminFailed { id, error: "timeout".into() });
+
+    let message = compare_with_requests(&mut run, &[1, 2, 3], &[4], 0);
+    let start = "n4 is a learner, although any request for that has been refused";
+    assert!(message.starts_with(start), "{message}");
+}
+
+#[test]
 fn unconfirmed_change_may_have_any_outcome() {
     for (voters, learners) in [(&[1, 2, 3][..], &[][..]), (&[1, 2, 3], &[4]), (&[1, 2, 3, 4], &[])]
     {
