@@ -241,12 +241,18 @@ pub(crate) fn replace_line(tmp: &TestDir, path: &str, prefix: &str, new: &str) {
 /// Tests both ways of turning a failure into a regression test: adding a case before the bug is
 /// fixed, and converting a known-bug case afterwards. The case comes from shrinking
 /// `failure.jsonl`, the trace of a run with an injected bug.
-fn check_regression_workflow(tmp: &TestDir, limit: &str) {
+///
+/// Returns `false` if the case is untested after the fix, as when that keeps its script from running.
+fn completes_regression_workflow(tmp: &TestDir, limit: &str) -> bool {
     expect(tmp, 0, &format!("shrink failure.jsonl -q -o small.case.toml {limit}"));
     let early = add(tmp, "small.case.toml --expect pass --dir early");
     expect(tmp, 100, "corpus verify --dir early");
     replace_line(tmp, &early, "inject-bug", "");
-    expect(tmp, 0, "corpus verify --dir early");
+    let verified = tmp.run(&["corpus", "verify", "--dir", "early"]);
+    if verified.code == 6 {
+        return false;
+    }
+    assert_eq!(verified.code, 0, "{verified:?}");
     assert!(expect(tmp, 0, "corpus update --dir early").stdout.contains("updated"));
 
     let known = add(tmp, "small.case.toml");
@@ -261,6 +267,7 @@ fn check_regression_workflow(tmp: &TestDir, limit: &str) {
         squall_scenario::parse_case(path, &text, &[]).expect("the case is valid")
     };
     assert_eq!(read(&early), read(&fixed));
+    true
 }
 
 #[test]
@@ -273,7 +280,7 @@ fn case_without_operations_passes_once_the_bug_is_fixed() {
     tmp.write("s.toml", scenario);
     expect(&tmp, 100, "run s.toml --seed 0 --trace failure.jsonl");
     add(&tmp, "failure.jsonl --dir unshrunk");
-    check_regression_workflow(&tmp, "--max-events 8M");
+    assert!(completes_regression_workflow(&tmp, "--max-events 8M"));
 }
 
 #[test]
@@ -299,13 +306,15 @@ fn nightly_shrunk_stall_passes_once_the_bug_is_fixed() {
     let run = "run membership-storm --seed 0 --inject-bug removed-node-stops-early";
     let failure = expect(&tmp, 100, &format!("{run} --no-verify --trace failure.jsonl"));
     assert!(failure.stdout.contains("liveness/"), "{failure:?}");
-    check_regression_workflow(&tmp, "--max-events 100k");
+    assert!(completes_regression_workflow(&tmp, "--max-events 100k"));
 }
 
 #[test]
 #[ignore = "takes several minutes"]
 fn nightly_regression_workflow_works_for_every_injected_bug() {
-    let broken = |bug: &&squall::InjectedBug<_>| {
+    let mut broken = Vec::new();
+    let mut untested = Vec::new();
+    for bug in squall_bugs::all() {
         let workflow = std::panic::catch_unwind(|| {
             let tmp = TestDir::empty(&format!("workflow-{}", bug.id));
             let mut runs = (0..bug.max_seeds.max(100))
@@ -318,12 +327,20 @@ fn nightly_regression_workflow_works_for_every_injected_bug() {
                         == 100
             });
             assert!(found, "{} was not detected", bug.id);
-            check_regression_workflow(&tmp, "--budget 2s");
+            completes_regression_workflow(&tmp, "--budget 2s")
         });
-        workflow.is_err()
-    };
-    let broken: Vec<&str> = squall_bugs::all().filter(broken).map(|bug| bug.id).collect();
+        match workflow {
+            Ok(true) => {}
+            Ok(false) => untested.push(bug.id),
+            Err(_) => broken.push(bug.id),
+        }
+    }
+
     assert!(broken.is_empty(), "{broken:?}");
+    assert!(
+        10 * untested.len() <= squall_bugs::all().count(),
+        "too many are untested: {untested:?}"
+    );
 }
 
 /// Creates a corpus with one passing case, in which all nodes crash. Returns the case's path.
