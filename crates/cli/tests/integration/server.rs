@@ -502,8 +502,9 @@ fn assert_sweep_names_situations_not_tested(tmp: &TestDir) {
 /// Shrinks a stale read with these `flags`, and returns the number of operations that remain.
 fn shrink_stale_read(flags: &str) -> u64 {
     let tmp = with_stale_reads("server-slice");
-    let run =
-        "run lagging.toml --sut server:kv.toml --seed 1 --no-verify --set node.reset-after=0s";
+    // A read is also stale just after the final power failure, which would need no fault at all.
+    let run = "run lagging.toml --sut server:kv.toml --seed 1 --no-verify \
+               --set node.reset-after=0s --set limits.final-power-failure=false";
     assert_eq!(crate::sweep::run(&tmp, run).code, 100);
 
     let shrink = format!("shrink latest -o small.case.toml --format json{flags}");
@@ -527,7 +528,8 @@ fn nightly_failure_shrinks_to_a_case_that_fails_for_most_seeds() {
 #[test]
 #[ignore = "takes a hundred runs"]
 fn nightly_longer_search_finds_a_slice_with_few_operations() {
-    assert!(shrink_stale_read(" --max-events 9M") <= 15);
+    let operations = shrink_stale_read(" --max-events 9M");
+    assert!(operations <= 15, "{operations} operations remain");
 }
 
 #[test]
