@@ -221,6 +221,23 @@ impl Checker {
         self.roster.quorums()
     }
 
+    /// Returns whether a correct cluster can make progress with only these `nodes`.
+    ///
+    /// They must be a quorum of the committed membership. But a configuration usually takes effect as
+    /// soon as it is appended (thesis §4.1), so they must also be a quorum of any later one that they use.
+    /// For example, if n3 of three voters is gone, a leader that appends the removal of n2 can never commit it.
+    #[must_use]
+    pub fn can_progress_with(&self, nodes: NodeSet) -> bool {
+        if !self.membership().is_quorum(nodes) {
+            return false;
+        }
+
+        // A membership that follows the requests already allows for the unfinished ones.
+        let Some(committed) = self.roster.deciding_configuration() else { return true };
+        let mut used = nodes.iter().filter_map(|node| self.replicas[node].configuration);
+        used.all(|used| used.index <= committed.index || used.has_quorum(nodes))
+    }
+
     /// Returns `true` if the digests in the nodes' events have changed at least once. Otherwise, equal
     /// digests don't show that two replicas agree.
     #[must_use]

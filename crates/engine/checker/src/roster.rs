@@ -237,8 +237,8 @@ impl Roster {
     #[inline]
     #[must_use]
     pub fn quorums(&self) -> Membership {
-        if let Some(&Configuration { voters, outgoing, learners, .. }) = self.reported.committed()
-            && !self.is_black_box
+        if let Some(&Configuration { voters, outgoing, learners, .. }) =
+            self.deciding_configuration()
         {
             return Membership { voters, outgoing, learners, ..Membership::default() };
         }
@@ -296,7 +296,7 @@ impl Roster {
     /// that a library reports show whether a change was completed or undone.
     #[must_use]
     pub fn unfinished_changes(&self) -> Vec<ConfChange> {
-        if self.reported.committed().is_some() && !self.is_black_box {
+        if self.deciding_configuration().is_some() {
             return Vec::new();
         }
         self.requests.unfinished_changes()
@@ -315,6 +315,12 @@ impl Roster {
     /// Returns whether the disk of `node` has damage that it may read at any time, unnoticed.
     pub(crate) fn has_unseen_damage(&self, node: NodeId) -> bool {
         self.evidence.with_unseen_damage().contains(node)
+    }
+
+    /// Returns the latest committed configuration, if it decides the [quorums](Self::quorums). Otherwise, the
+    /// requests do.
+    pub(crate) fn deciding_configuration(&self) -> Option<&Configuration> {
+        self.reported.committed().filter(|_| !self.is_black_box)
     }
 
     /// Returns whether the cluster adds the nodes that it discovers.

@@ -216,7 +216,7 @@ impl Simulator<'_> {
         }
 
         let eligible = self.intact_nodes().difference(self.unestablished_nodes());
-        self.world.checker().membership().is_quorum(eligible)
+        checker.can_progress_with(eligible)
             && self.world.tier_nodes().difference(eligible).is_empty()
     }
 

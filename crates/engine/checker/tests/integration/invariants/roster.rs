@@ -242,6 +242,24 @@ fn node_is_not_removed_while_the_configuration_has_it() {
 }
 
 #[test]
+fn progress_needs_a_quorum_of_a_later_configuration_but_not_of_an_earlier_one() {
+    let without_n3: NodeSet = [1, 2].into_iter().collect();
+    let mut run = Run::new();
+    run.start(1).start(2).conf(2, 0, &[2, 3], &[]);
+    run.append(1, 1, 1).conf(1, 1, &[1, 2, 3], &[]).commit(1, 1);
+    assert!(run.checker.can_progress_with(without_n3));
+
+    run.append(1, 2, 1).conf(1, 2, &[1, 3], &[1, 2, 3]);
+    assert!(run.checker.membership().is_quorum(without_n3));
+    assert!(!run.checker.can_progress_with(without_n3));
+    assert!(run.checker.can_progress_with(NodeSet::first_n(3)));
+
+    // The excuse ends if another leader's entry replaces that configuration.
+    run.conf(1, 1, &[1, 2, 3], &[]);
+    assert!(run.checker.can_progress_with(without_n3));
+}
+
+#[test]
 fn node_may_only_exit_as_removed_until_it_has_joined_again() {
     let mut run = servers();
     assert!(!run.checker.exit_context(3).may_leave);
