@@ -190,22 +190,32 @@ impl<A: Application> Server<A> {
             return Err(Reply::Failed(Refusal::Unsupported));
         }
 
+        let mut steps = Vec::new();
         let added = all(goal).difference(all(old));
         if !added.is_empty() {
-            index = self.change(ChangeMembers::AddNodes(Self::nodes(added)), true).await?;
+            steps.push((ChangeMembers::AddNodes(Self::nodes(added)), true));
         }
 
         // openraft either removes all departing voters, or turns all of them into learners.
         let demotes = !goal.learners.intersection(old.voters).is_empty();
         if goal.voters != old.voters {
-            let voters = goal.voters.iter().collect();
-            index = self.change(ChangeMembers::ReplaceAllVoters(voters), demotes).await?;
+            steps.push((ChangeMembers::ReplaceAllVoters(goal.voters.iter().collect()), demotes));
         }
 
         let removed = if demotes { all(old) } else { old.learners }.difference(all(goal));
         if !removed.is_empty() {
-            let nodes = removed.iter().collect();
-            index = self.change(ChangeMembers::RemoveNodes(nodes), false).await?;
+            steps.push((ChangeMembers::RemoveNodes(removed.iter().collect()), false));
+        }
+
+        for (completed_steps, (change, retain)) in steps.into_iter().enumerate() {
+            index = match self.change(change, retain).await {
+                Ok(index) => index,
+                // A refusal would promise that the request has changed nothing.
+                Err(Reply::Failed(_)) if completed_steps > 0 => {
+                    return Err(Reply::Unknown("only a part of the change has been made"));
+                }
+                Err(reply) => return Err(reply),
+            };
         }
         Ok(index)
     }
