@@ -514,8 +514,10 @@ fn shrink_stale_read(flags: &str) -> u64 {
     assert!(count("after", "faults") <= 3 && result["details"]["minimal"] == true, "{result}");
     assert!(2 * count("failure_rate", "failed") >= count("failure_rate", "seeds"), "{result}");
 
+    // The case may also hold the full run, which keeps the setting that the shrinker has dropped.
     let case = std::fs::read_to_string(tmp.path("small.case.toml")).expect("the case was saved");
-    assert!(!case.contains("reset-after =") && !case.contains("events-max"), "{case}");
+    let (shrunk, _) = case.split_once("[full-run]").unwrap_or((&case, ""));
+    assert!(!shrunk.contains("reset-after =") && !case.contains("events-max"), "{case}");
     count("after", "operations")
 }
 
