@@ -3,7 +3,7 @@
 use std::io::Write;
 use std::path::Path;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use serde_json::Value;
 use xshell::{Shell, cmd};
 
@@ -137,8 +137,15 @@ fn run_cases(sh: &Shell, squall: &Path, name: &str) -> Result<()> {
             continue;
         }
 
+        // A case may name a description that no sweep has used, which Squall won't start unasked.
+        let contents: toml::Table = sh.read_file(&case)?.parse()?;
+        let sut = contents.get("sut").and_then(toml::Value::as_str);
+        let description = sut.and_then(|sut| sut.strip_prefix("server:"));
+        let description = description.with_context(|| format!("{file} names no server"))?;
+        let trust = format!("--trust=server:{}", repo::root().join(description).display());
+
         // Another build of the server has other schedules, so the failure may move to another seed.
-        let replay = repo::summary(cmd!(sh, "{squall} replay {case}"))?;
+        let replay = repo::summary(cmd!(sh, "{squall} replay {case} {trust}"))?;
         let is_expected =
             replay["verdict"] == "fail" && replay["violations"][0]["status"] == "expected";
         if !is_expected && replay["verdict"] != "pass" {
@@ -147,7 +154,7 @@ fn run_cases(sh: &Shell, squall: &Path, name: &str) -> Result<()> {
         }
 
         // A list belongs to one description, and a variant with other checks has other signatures.
-        if !sh.read_file(&case)?.contains(&format!("servers/{name}.toml")) {
+        if !description.ends_with(&format!("servers/{name}.toml")) {
             println!("{file} has its own description, so {list} does not apply");
             continue;
         }
