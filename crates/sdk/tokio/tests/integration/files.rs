@@ -405,8 +405,12 @@ fn record_lock_does_not_cover_another_file() {
             let file = File::create(node.data_dir().join(command.to_string()))?;
             // SAFETY: All zeros are a valid `flock`, which covers the whole file.
             let lock = libc::flock { l_type: libc::F_WRLCK as _, ..unsafe { std::mem::zeroed() } };
+            // Like redb, bypass libc's `fcntl`, so that the real descriptor gets the lock.
             // SAFETY: The pointer refers to a local variable.
-            log.push(unsafe { libc::fcntl(file.as_raw_fd(), command, &raw const lock) });
+            let result = unsafe {
+                libc::syscall(libc::SYS_fcntl, file.as_raw_fd(), command, &raw const lock)
+            };
+            log.push(result);
             files.push(file);
         }
         Ok(())

@@ -17,8 +17,8 @@ mod overrides;
 
 use std::cell::Cell;
 use std::ffi::{c_int, c_long, c_void};
-use std::os::fd::{FromRawFd, IntoRawFd, OwnedFd, RawFd};
-use std::sync::OnceLock;
+use std::os::fd::{IntoRawFd, RawFd};
+use std::os::unix::net::UnixDatagram;
 use std::sync::atomic::{AtomicU32, AtomicUsize, Ordering};
 use std::time::Duration;
 use std::{io, ptr};
@@ -241,32 +241,15 @@ pub(super) fn skip_exit_handlers() {
 /// writing, syncing and mapping all fail on an unconnected socket. A directory has to be a real one
 /// for `fdopendir`, and `/proc` can't be modified.
 ///
-/// All files share one socket, because duplicating it costs far less than creating another.
+/// Each file needs its own socket, because record locks succeed on it. Duplicates of one socket would
+/// share those locks with the files of other nodes, and of parallel runs.
 pub(super) fn open_placeholder(is_dir: bool) -> io::Result<RawFd> {
-    static SOCKET: OnceLock<OwnedFd> = OnceLock::new();
-
     if is_dir {
         return std::fs::File::open("/proc").map(IntoRawFd::into_raw_fd);
     }
-    let socket = match SOCKET.get() {
-        Some(socket) => socket,
-        None => {
-            let socket = unconnected_socket()?;
-            SOCKET.get_or_init(|| socket)
-        }
-    };
-    socket.try_clone().map(IntoRawFd::into_raw_fd)
-}
-
-/// Creates a stream socket. Unlike a datagram socket, it fails a read even in blocking mode.
-fn unconnected_socket() -> io::Result<OwnedFd> {
-    // SAFETY: `socket` has no preconditions, and nothing else owns the descriptor that it returns.
-    unsafe {
-        match libc::socket(libc::AF_UNIX, libc::SOCK_STREAM | libc::SOCK_CLOEXEC, 0) {
-            -1 => Err(io::Error::last_os_error()),
-            fd => Ok(OwnedFd::from_raw_fd(fd)),
-        }
-    }
+    let socket = UnixDatagram::unbound()?;
+    socket.set_nonblocking(true)?;
+    Ok(socket.into_raw_fd())
 }
 
 /// Seeds the random number generator that `select!` and `watch` channels use on the runtimes that
@@ -277,7 +260,7 @@ fn unconnected_socket() -> io::Result<OwnedFd> {
 /// the builder. Comparing the builder's memory before and after therefore reveals the generator's
 /// two `u32`s, for which any value other than all zeros is valid.
 pub(super) fn seed_runtime(builder: &mut Builder, seed: u64) -> bool {
-    static OFFSET: OnceLock<Option<usize>> = OnceLock::new();
+    static OFFSET: std::sync::OnceLock<Option<usize>> = std::sync::OnceLock::new();
     let Some(offset) = *OFFSET.get_or_init(find_generator) else { return false };
     // SAFETY: Every builder has its generator at the same offset.
     unsafe {

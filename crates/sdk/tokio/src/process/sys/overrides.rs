@@ -329,11 +329,6 @@ overrides! {
     fn fcntl | fcntl64(fd: c_int, command: c_int, argument: usize) -> c_int = |thread| match command {
         libc::F_DUPFD | libc::F_DUPFD_CLOEXEC => Some(thread.file(fd)?.duplicate()),
         libc::F_GETFL => Some(Ok(thread.file(fd)?.flags() as usize)),
-        // A node is one process, so it gets every lock. A real one would cover all other files too,
-        // which share the placeholder.
-        libc::F_SETLK | libc::F_SETLKW | libc::F_OFD_SETLK | libc::F_OFD_SETLKW => {
-            thread.file(fd).map(|_| Ok(0))
-        }
         _ => None,
     };
     // `EINVAL` makes `std::io::copy` fall back to reading and writing.
