@@ -83,8 +83,10 @@ fn fixture_path() -> String {
 }
 
 fn example_path(name: &str) -> String {
-    let path = std::env::current_exe().unwrap().with_file_name("../examples").join(name);
-    path.canonicalize().expect("`cargo test` builds the example").display().to_string()
+    let test = std::env::current_exe().unwrap();
+    let mut paths = test.ancestors().map(|directory| directory.join("examples").join(name));
+    let path = paths.find(|path| path.is_file()).expect("`cargo test` builds the example");
+    path.display().to_string()
 }
 
 fn load(text: &str) -> Result<Server, crate::Error> {

@@ -57,8 +57,9 @@ fn accepted_differences() -> BTreeMap<&'static str, &'static str> {
 }
 
 fn program() -> PathBuf {
-    let path = std::env::current_exe().unwrap().with_file_name("../examples/conformance");
-    path.canonicalize().expect("`cargo test` builds the example")
+    let test = std::env::current_exe().unwrap();
+    let mut paths = test.ancestors().map(|directory| directory.join("examples/conformance"));
+    paths.find(|path| path.is_file()).expect("`cargo test` builds the example")
 }
 
 fn observe_natively() -> Observations {

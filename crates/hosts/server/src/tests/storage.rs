@@ -5,14 +5,13 @@ use std::collections::BTreeSet;
 use squall_system::EffectKind;
 use squall_trace::EventKind;
 
-use super::{INTERFACE, Run, load, short_plan, simulate};
+use super::{INTERFACE, Run, example_path, load, short_plan, simulate};
 
 /// The commands that create a durable file of two pages.
 const OLD_FILE: &str = "write a 0 o*8192, fsync a";
 
 pub(super) fn fixture_path() -> String {
-    let program = std::env::current_exe().unwrap().with_file_name("../examples/storage-fixture");
-    program.canonicalize().expect("`cargo test` builds the example").display().to_string()
+    example_path("storage-fixture")
 }
 
 /// Performs `commands`, and ends the run with a power failure.
