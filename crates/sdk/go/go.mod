@@ -1,7 +1,7 @@
 module squall
 
 // Go selects the highest version that any module asks for, so these are the lowest ones that work.
-// Higher ones would upgrade the module under test. For the same reason, each file selects Go 1.26 with
+// Higher ones would upgrade the module under test. For the same reason, each file selects Go 1.27 with
 // a build constraint.
 go 1.20
 

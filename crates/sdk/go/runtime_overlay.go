@@ -1,4 +1,4 @@
-//go:build go1.26 && squall
+//go:build go1.27 && squall
 
 package squall
 

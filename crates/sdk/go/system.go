@@ -1,4 +1,4 @@
-//go:build go1.26
+//go:build go1.27
 
 // Package squall runs a Go program as a node in Squall, a deterministic simulator for Raft.
 //

@@ -1,4 +1,4 @@
-//go:build go1.26
+//go:build go1.27
 
 // The virtual clock of synctest needs the timers of Go 1.23, which the module's go line turns off.
 //

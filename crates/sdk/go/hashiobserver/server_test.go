@@ -1,4 +1,4 @@
-//go:build go1.26 && linux && amd64
+//go:build go1.27 && linux && amd64
 
 package squallobserver
 
@@ -56,7 +56,7 @@ func TestObserverCompilesWithOldAndNewReleases(t *testing.T) {
 // newService builds the service in testdata/server, and returns its directory. The settings and other
 // keys are appended to its description.
 func newService(t *testing.T, keys string) string {
-	dir := newModule(t, "1.26", "github.com/hashicorp/raft v1.7.0", "github.com/hashicorp/raft-boltdb/v2 v2.3.0")
+	dir := newModule(t, "1.27", "github.com/hashicorp/raft v1.7.0", "github.com/hashicorp/raft-boltdb/v2 v2.3.0")
 	check(t, os.CopyFS(dir, os.DirFS("testdata/server")))
 	build(t, dir, ".")
 

@@ -1,4 +1,4 @@
-//go:build go1.26
+//go:build go1.27
 
 package observer
 
@@ -60,7 +60,7 @@ func newModule(t *testing.T, program string, r release) string {
 		writeFile(t, dir, file.Name(), strings.ReplaceAll(source, release37.path, r.path))
 	}
 
-	writeFile(t, dir, "go.mod", fmt.Sprintf("module program\n\ngo 1.26\n\nrequire %s %s\n", r.path, r.version))
+	writeFile(t, dir, "go.mod", fmt.Sprintf("module program\n\ngo 1.27\n\nrequire %s %s\n", r.path, r.version))
 	mustRunGo(t, dir, "list", "-mod=mod", "-deps")
 	return dir
 }

@@ -1,4 +1,4 @@
-//go:build go1.26 && linux && amd64
+//go:build go1.27 && linux && amd64
 
 package observer
 

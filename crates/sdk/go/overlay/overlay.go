@@ -1,4 +1,4 @@
-//go:build go1.26
+//go:build go1.27
 
 // Package overlay builds Go programs with a deterministic runtime.
 //
@@ -20,7 +20,7 @@ import (
 )
 
 // GoVersion is the Go release that the overlay supports, with any of its patch releases.
-const GoVersion = "go1.26"
+const GoVersion = "go1.27"
 
 //go:embed runtime.go.txt
 var runtimeSource string
@@ -57,8 +57,8 @@ var patches = []patch{
 	// Make heap addresses, map hashes and runtime.NumCPU independent of the machine and the environment.
 	{"runtime/rand.go", "globalRand.state.Init(*seed)", "globalRand.state.Init([32]byte{1})"},
 	{"runtime/os_linux.go", "numCPUStartup = getCPUCount()", "numCPUStartup = 1"},
-	{"runtime/alg.go", "cpu.X86.HasAES &&", "false &&"},
-	{"runtime/alg.go", "&& cpu.ARM64.HasAES", "&& false && cpu.ARM64.HasAES"},
+	{"internal/runtime/maps/runtime_alg.go", "cpu.X86.HasAES &&", "false &&"},
+	{"internal/runtime/maps/runtime_alg.go", "&& cpu.ARM64.HasAES", "&& false && cpu.ARM64.HasAES"},
 	{"runtime/runtime1.go", "\tenvs = make([]string, n)\n", "\tsquallSeedInitializers(n)\n\tenvs, n = squallEnvironment(n), 0\n"},
 	// Refuse calls whose effects would be outside the simulation.
 	{"syscall/syscall_linux.go", "func Open(path string, mode int, perm uint32) (fd int, err error) {", `func Open(path string, mode int, perm uint32) (fd int, err error) {

@@ -1,4 +1,4 @@
-//go:build go1.26
+//go:build go1.27
 
 package overlay
 
@@ -11,7 +11,7 @@ import (
 )
 
 func TestOnlyOneReleaseIsSupported(t *testing.T) {
-	for version, want := range map[string]bool{"go1.26": true, "go1.26.8": true, "go1.25.3": false, "go1.260": false, "devel": false} {
+	for version, want := range map[string]bool{"go1.27": true, "go1.27.5": true, "go1.26.8": false, "go1.270": false, "devel": false} {
 		if isSupported(version) != want {
 			t.Errorf("isSupported(%q) = %v", version, !want)
 		}

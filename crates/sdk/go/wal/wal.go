@@ -1,4 +1,4 @@
-//go:build go1.26
+//go:build go1.27
 
 // Package wal stores checksummed records in a file on a node's simulated disk.
 //

@@ -1,4 +1,4 @@
-//go:build go1.26
+//go:build go1.27
 
 // Command max tests a state machine that is not a key-value store: it remembers the largest number that has
 // been offered for each key. A [squall.Model] tells Squall how the object should behave.

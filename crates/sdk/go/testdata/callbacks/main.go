@@ -1,4 +1,4 @@
-//go:build go1.26
+//go:build go1.27
 
 // Command callbacks is an application whose injected bugs each break the contract of a callback.
 package main

@@ -1,4 +1,4 @@
-//go:build go1.26
+//go:build go1.27
 
 // Command localreads is an application that reads its local state on any node. It declares that,
 // unless its bug is injected.

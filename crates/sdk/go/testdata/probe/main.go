@@ -1,4 +1,4 @@
-//go:build go1.26
+//go:build go1.27
 
 // Command probe reports everything that varies between runs of an ordinary Go program, as the reason for
 // halting. Its bugs try to leave the simulation.

@@ -514,7 +514,7 @@ fn go_files(
         ("main_test.go", include_str!("init/hashicorp/main_test.go.txt")),
     ];
     let adapt = |text: &str| {
-        let text = text.trim_start_matches("//go:build go1.26\n\n");
+        let text = text.trim_start_matches("//go:build go1.27\n\n");
         text.replace("hashicorp-kv", &name).replace("seeds = 1\n", "seeds = 5\n")
     };
 

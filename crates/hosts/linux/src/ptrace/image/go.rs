@@ -18,8 +18,8 @@ const NEWEST_RELEASE: u32 = 27;
 /// The top-level directories of the standard library. A module's name need not have a dot.
 const STANDARD_LIBRARY: &str = "archive bufio bytes cmp compress container context crypto database \
     debug embed encoding errors expvar flag fmt go hash html image index internal io iter log maps \
-    math mime net os path plugin reflect regexp runtime slices sort strconv strings sync syscall \
-    testing text time unicode unique vendor weak";
+    math mime net os path plugin reflect regexp runtime simd slices sort strconv strings sync syscall \
+    testing text time unicode unique uuid vendor weak";
 
 /// The bytes of the table's header that follow the first on x86-64.
 const HEADER_TAIL: &[u8] = &[0xff, 0xff, 0xff, 0, 0, 1, 8];

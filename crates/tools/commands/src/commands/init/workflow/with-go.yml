@@ -1,7 +1,7 @@
       - uses: actions/setup-go@d35c59abb061a4a6fb18e82ac0862c26744d6ab5 # v5.5.0
         id: go
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           # This action only saves its cache if the whole job passes.
           cache: false
       - uses: actions/cache/restore@5a3ec84eff668545956fd18022155c47e93e2684 # v4.2.3
