@@ -20,8 +20,11 @@ jobs:
       # The Go release is exact, because a program's schedules depend on its build.
       - uses: actions/setup-go@d35c59abb061a4a6fb18e82ac0862c26744d6ab5 # v5.5.0
         with:
-          go-version: "1.26.8"
+          go-version: "1.27.5"
           cache: false
+      - uses: actions/setup-python@6d4fd22b20465ccc0f7354476588e8df7c9ca0e0 # v7.1.0
+        with:
+          python-version-file: .python-version
       - name: Install mdbook and micromamba
         run: |
           conda create --yes --prefix "$RUNNER_TEMP/conda" --override-channels \

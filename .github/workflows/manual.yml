@@ -17,7 +17,7 @@ jobs:
       matrix:
         # Each entry has the arguments of `cargo xtask`, and the software that the task needs.
         include:
-          - { task: templates, apt: python3-venv, conda: actionlint }
+          - { task: templates, conda: actionlint }
           - { task: licenses, crates: cargo-deny@0.19.0 }
           - task: platforms
             targets: aarch64-apple-darwin x86_64-pc-windows-msvc x86_64-unknown-linux-musl
@@ -38,7 +38,7 @@ jobs:
           - { task: serious-bugs go/, go: true }
           - { task: serious-bugs nats, go: true, modules: github.com/nats-io/nats-server/v2@v2.15.3 }
           - { task: serious-bugs vault, conda: vault=2.0.1 }
-          - { task: serious-bugs zookeeper, apt: openjdk-17-jdk-headless maven }
+          - { task: serious-bugs zookeeper, java: true }
           - { task: soak raft-0.7 openraft-0.9 omnipaxos-0.2 noraft-0.7 }
 
           # A mutant that survives takes two minutes, so all of them could exceed the time limit of
@@ -54,9 +54,9 @@ jobs:
           - { task: servers vault, conda: vault=2.0.1 }
           - { task: servers nomad, conda: nomad=1.11.3 }
           - { task: servers patroni, apt: patroni python3-etcd etcd-server, conda: postgresql=15 }
-          - { task: servers zookeeper, apt: openjdk-17-jdk-headless maven }
-          - { task: servers kafka, apt: openjdk-17-jdk-headless maven }
-          - { task: servers raft-java, apt: openjdk-17-jdk-headless maven }
+          - { task: servers zookeeper, java: true }
+          - { task: servers kafka, java: true }
+          - { task: servers raft-java, java: true }
           - { task: servers openraft-rocksdb, apt: librocksdb-dev libclang-dev protobuf-compiler }
           - { task: servers d-engine, apt: librocksdb-dev libclang-dev protobuf-compiler }
     steps:
@@ -70,8 +70,16 @@ jobs:
       - uses: actions/setup-go@d35c59abb061a4a6fb18e82ac0862c26744d6ab5 # v5.5.0
         if: matrix.go
         with:
-          go-version: "1.26"
+          go-version: "1.27"
           cache: false
+      - uses: actions/setup-python@6d4fd22b20465ccc0f7354476588e8df7c9ca0e0 # v7.1.0
+        with:
+          python-version-file: .python-version
+      - uses: actions/setup-java@d1374f8ac74474200d16ef8ecee22c7ae7a51880 # v6.3.0
+        if: matrix.java
+        with:
+          distribution: temurin
+          java-version: "25"
       - name: Install Ubuntu packages
         if: matrix.apt
         run: |
@@ -127,7 +135,8 @@ jobs:
         run: |
           apt-get update
           apt-get install --yes --no-install-recommends \
-            build-essential ca-certificates cargo git ${{ matrix.apt }}
+            build-essential ca-certificates git rustup ${{ matrix.apt }}
+          rustup toolchain install stable --profile minimal
       - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
         with:
           persist-credentials: false

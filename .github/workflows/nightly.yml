@@ -23,7 +23,7 @@ jobs:
           - { task: detection }
           - { task: python }
           - { task: bench scaling, go: true }
-          # This uses the runner's Node.js, Chrome and Firefox.
+          # This uses the runner's Chrome and Firefox.
           - { task: reports, apt: etcd-server }
           - { task: guides, go: true }
           - { task: go, go: true }
@@ -38,8 +38,14 @@ jobs:
       - uses: actions/setup-go@d35c59abb061a4a6fb18e82ac0862c26744d6ab5 # v5.5.0
         if: matrix.go
         with:
-          go-version: "1.26.8"
+          go-version: "1.27.5"
           cache: false
+      - uses: actions/setup-python@6d4fd22b20465ccc0f7354476588e8df7c9ca0e0 # v7.1.0
+        with:
+          python-version-file: .python-version
+      - uses: actions/setup-node@8fccf151e3ba8038c300f83b40c8fd1e94f9c5ce # v7.2.0
+        with:
+          node-version: "26"
       - name: Install system packages
         if: matrix.apt
         run: sudo apt-get update -q && sudo apt-get install -qy --no-install-recommends ${{ matrix.apt }}

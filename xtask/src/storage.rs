@@ -32,7 +32,7 @@ pub(crate) fn engines(sh: &Shell, seeds: u64) -> Result<()> {
 
     for (engine, library) in ENGINES {
         let server = directory.join(engine);
-        cmd!(sh, "cc -O2 -Wall -o {server} server.c {engine}.c -l{library}").run()?;
+        cmd!(sh, "cc -std=gnu23 -O2 -Wall -o {server} server.c {engine}.c -l{library}").run()?;
         for (mode, expected) in [("durable", 0), ("unsynced", repo::VIOLATION)] {
             let description = directory.join(format!("{engine}-{mode}.toml"));
             let commands = format!(

@@ -215,6 +215,7 @@ pub(super) fn for_python(squall: &Revision) -> String {
     let sweep = Sweep {
         header: "# This workflow tests raft.py through adapter.py.\n",
         squall: Some(squall),
+        setup: include_str!("workflow/install-python.yml"),
         subject: "swarm scenarios/*.toml --sut 'exec:python3 -S adapter.py'",
         ..Sweep::DEFAULT
     };
