@@ -11,6 +11,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::{env, fs};
 
+// These only enable features; see Cargo.toml.
+use {libc as _, memchr as _, syn as _};
+
 /// The source directories, under `crates`, whose changes mark a build as dirty.
 const CRATES: [&str; 7] =
     ["sdk", "engine", "hosts", "tools", "reference/node", "reference/bugs", "cli"];

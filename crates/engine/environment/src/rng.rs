@@ -26,7 +26,7 @@
 //! key as the nonce, and the position as the counter. Creating a stream and seeking in it take
 //! constant time.
 
-use rand::{RngCore, SeedableRng};
+use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
 pub(crate) use squall_system::options::delay::{scale_to_bound, scale_to_range};
 use squall_system::{ClientId, Digest, Nanos, NodeId, Random};

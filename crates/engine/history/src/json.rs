@@ -120,10 +120,8 @@ pub fn decode_hex(text: &str) -> Option<Vec<u8>> {
         return None;
     }
     let half = |digit: u8| char::from(digit).to_digit(16);
-    digits
-        .chunks_exact(2)
-        .map(|pair| u8::try_from(half(pair[0])? * 16 + half(pair[1])?).ok())
-        .collect()
+    let (pairs, _) = digits.as_chunks();
+    pairs.iter().map(|&[high, low]| u8::try_from(half(high)? * 16 + half(low)?).ok()).collect()
 }
 
 /// Formats a value for an error message, and truncates it if it is long.

@@ -70,7 +70,7 @@ impl RecordFile {
 }
 
 fn encode(record: &impl Serialize) -> io::Result<Vec<u8>> {
-    let payload = postcard::to_stdvec(record).map_err(io::Error::other)?;
+    let payload = postcard::to_vec(record).map_err(io::Error::other)?;
     let length = u32::try_from(payload.len()).map_err(io::Error::other)?.to_le_bytes();
     Ok([&length[..], &checksum(&length, &payload), &payload].concat())
 }

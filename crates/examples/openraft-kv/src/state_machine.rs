@@ -177,7 +177,7 @@ impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
             TokioRuntime::sleep(Duration::from_millis(200)).await;
         }
 
-        let data = postcard::to_stdvec(&self.data).expect("strings are serializable");
+        let data = postcard::to_vec(&self.data).expect("strings are serializable");
         let snapshot = StoredSnapshot { meta: self.meta.clone(), data };
         let saved = self.machine.lock().save(&snapshot);
         saved.map_err(|error| StorageIOError::write_snapshot(None, &error))?;

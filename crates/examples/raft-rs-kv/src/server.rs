@@ -218,7 +218,7 @@ impl<B: Backend> Server<B> {
                 return Ok(());
             }
             Call::Write(command) => {
-                let proposed = self.node.propose(Vec::new(), postcard::to_stdvec(&command)?);
+                let proposed = self.node.propose(Vec::new(), postcard::to_vec(&command)?);
                 self.track_proposal(proposed, responder);
                 return Ok(());
             }

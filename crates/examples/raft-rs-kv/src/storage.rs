@@ -57,7 +57,7 @@ impl Log {
 
 /// Creates a snapshot of `data` at the entry with the given index and term.
 pub(crate) fn snapshot((index, term): (u64, u64), members: ConfState, data: &Data) -> Snapshot {
-    let data = postcard::to_stdvec(data).expect("strings are serializable");
+    let data = postcard::to_vec(data).expect("strings are serializable");
     let mut snapshot = Snapshot { data: data.into(), ..Snapshot::default() };
 
     let metadata = snapshot.mut_metadata();

@@ -9,6 +9,7 @@ use std::sync::Arc;
 
 use rustls_pki_types::pem::PemObject;
 use rustls_pki_types::{CertificateDer, PrivateKeyDer};
+use tokio_rustls::rustls::crypto::{CryptoProvider, ring};
 use tokio_rustls::rustls::server::WebPkiClientVerifier;
 use tokio_rustls::rustls::{ClientConfig, RootCertStore, ServerConfig};
 
@@ -22,13 +23,18 @@ pub(crate) fn tls_server_config(
     authority: Option<&Path>,
 ) -> Result<Arc<ServerConfig>, String> {
     let verifier = match authority {
-        Some(path) => WebPkiClientVerifier::builder(Arc::new(roots(path)?))
-            .build()
-            .map_err(|error| format!("{}: {error}", path.display()))?,
+        Some(path) => {
+            WebPkiClientVerifier::builder_with_provider(Arc::new(roots(path)?), provider())
+                .build()
+                .map_err(|error| format!("{}: {error}", path.display()))?
+        }
         None => WebPkiClientVerifier::no_client_auth(),
     };
 
-    let config = ServerConfig::builder().with_client_cert_verifier(verifier);
+    let config = ServerConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()
+        .expect("ring supports the default versions")
+        .with_client_cert_verifier(verifier);
     let config = config.with_single_cert(certificates(identity.0)?, key(identity.1)?);
     config.map(Arc::new).map_err(|error| format!("{}: {error}", identity.0.display()))
 }
@@ -38,10 +44,20 @@ pub(crate) fn tls_client_config(
     authority: &Path,
     identity: Option<Identity<'_>>,
 ) -> Result<Arc<ClientConfig>, String> {
-    let config = ClientConfig::builder().with_root_certificates(roots(authority)?);
+    let config = ClientConfig::builder_with_provider(provider())
+        .with_safe_default_protocol_versions()
+        .expect("ring supports the default versions")
+        .with_root_certificates(roots(authority)?);
     let Some(identity) = identity else { return Ok(Arc::new(config.with_no_client_auth())) };
     let config = config.with_client_auth_cert(certificates(identity.0)?, key(identity.1)?);
     config.map(Arc::new).map_err(|error| format!("{}: {error}", identity.0.display()))
+}
+
+/// Returns ring's algorithms. They lack a post-quantum key exchange, for which rustls needs the far
+/// larger C library AWS-LC.
+#[expect(deprecated)]
+fn provider() -> Arc<CryptoProvider> {
+    Arc::new(ring::default_provider())
 }
 
 fn roots(path: &Path) -> Result<RootCertStore, String> {

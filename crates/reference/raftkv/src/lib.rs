@@ -61,7 +61,6 @@ use service::Service;
 const VERSION: &str = env!("RAFTKV_VERSION");
 
 /// Runs the `raftkv` command line with the arguments of this process, and returns the exit code.
-#[must_use]
 pub fn main() -> ExitCode {
     run(Service::STORE)
 }
@@ -70,7 +69,6 @@ pub fn main() -> ExitCode {
 ///
 /// `name` is the default for `--cluster-name`, so that the data directories and peers of other
 /// services are rejected. See the `counters` example for a complete service.
-#[must_use]
 pub fn main_with<M: StateMachine + Default>(name: &'static str) -> ExitCode {
     run(Service::custom::<M>(name))
 }

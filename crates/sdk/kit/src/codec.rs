@@ -12,24 +12,7 @@ use serde::de::DeserializeOwned;
 /// Panics if `value` contains a sequence of unknown length.
 #[inline]
 pub fn encode_into(out: &mut Vec<u8>, value: &impl Serialize) {
-    postcard::serialize_with_flavor(value, Appender(out)).expect("sequences have a known length");
-}
-
-/// A `postcard` output that appends to a borrowed buffer.
-struct Appender<'a>(&'a mut Vec<u8>);
-
-impl postcard::ser_flavors::Flavor for Appender<'_> {
-    type Output = ();
-
-    #[inline]
-    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
-        self.0.push(byte);
-        Ok(())
-    }
-
-    fn finalize(self) -> postcard::Result<()> {
-        Ok(())
-    }
+    postcard::to_extend(value, out).expect("sequences have a known length");
 }
 
 /// Appends an integer as a LEB128 varint.

@@ -25,6 +25,7 @@
 #![cfg(any(feature = "v0-9", feature = "v0-10"))]
 // The files in `shared` are compiled once for each version of openraft.
 #![allow(clippy::duplicate_mod)]
+#![allow(clippy::result_large_err, reason = "openraft's traits dictate the error type")]
 
 mod calls;
 mod envelope;

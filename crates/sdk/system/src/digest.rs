@@ -80,13 +80,11 @@ impl Digest {
     #[must_use]
     pub fn add_bytes(self, bytes: &[u8]) -> Self {
         let mut digest = self.add_u64(bytes.len() as u64);
-        let mut chunks = bytes.chunks_exact(8);
-        for chunk in &mut chunks {
-            digest = digest
-                .add_u64(u64::from_le_bytes(chunk.try_into().expect("chunks are 8 bytes long")));
+        let (words, rest) = bytes.as_chunks();
+        for word in words {
+            digest = digest.add_u64(u64::from_le_bytes(*word));
         }
 
-        let rest = chunks.remainder();
         if !rest.is_empty() {
             // Zero-pad the last word. Shifting avoids the `memcpy` call of a variable-length copy.
             digest = digest.add_u64(match bytes.last_chunk() {

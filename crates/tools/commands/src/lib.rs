@@ -40,7 +40,6 @@ use printing::invocation;
 /// # Panics
 ///
 /// Panics if `systems` is empty, or if two systems have the same name.
-#[must_use]
 pub fn main(systems: impl Into<Vec<Sut>>) -> ExitCode {
     let args = commands::Args::from_process();
     let systems = Systems::new(systems.into(), args.hang_limit);

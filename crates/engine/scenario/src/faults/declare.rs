@@ -88,6 +88,7 @@ macro_rules! faults {
         }
 
         /// Metadata for every kind of fault, in declaration order.
+        #[expect(unreachable_code, reason = "a fault that can only be scripted has no range")]
         pub const FAULTS: &[FaultSpec] = &[$(FaultSpec {
             kind: FaultKind::$name,
             description: $about.trim_ascii(),

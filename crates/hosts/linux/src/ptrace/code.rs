@@ -15,7 +15,7 @@ use super::image::{Frame, Image, Language};
 use super::memory::Memory;
 use super::patch::open_memory;
 use super::sys::{PAGE_BYTES, Registers};
-use crate::abi::{Address, Wire};
+use crate::abi::Address;
 
 pub(crate) const INT3: u8 = 0xcc;
 
@@ -132,7 +132,7 @@ impl Code {
         let stack_end = memory.region_at(registers.rsp)?.end;
         let len = (stack_end - registers.rsp).min(MAX_STACK_BYTES);
         let stack = memory.read_bytes(registers.rsp, len).ok()?;
-        let words = stack.chunks_exact(u64::BYTES).filter_map(u64::decode);
+        let words = stack.as_chunks().0.iter().copied().map(u64::from_le_bytes);
         addresses.extend(words.filter(|word| self.follows_call(*word)));
 
         let address = addresses.into_iter().find(|address| self.is_application(*address))?;

@@ -46,9 +46,8 @@ pub(crate) fn library_paths(bytes: &[u8]) -> Vec<String> {
     };
     let strings = sections.strings(LittleEndian, bytes, link).unwrap_or_default();
 
-    let paths = entries
-        .iter()
-        .filter(|entry| matches!(entry.tag32(LittleEndian), Some(DT_RPATH | DT_RUNPATH)));
+    let paths =
+        entries.iter().filter(|entry| matches!(entry.tag(LittleEndian), DT_RPATH | DT_RUNPATH));
     let paths = paths.filter_map(|entry| entry.string(LittleEndian, strings).ok());
     paths.map(|path| String::from_utf8_lossy(path).into_owned()).collect()
 }

@@ -32,7 +32,7 @@ impl PageTable {
         let mut entries = vec![0; (len as usize).div_ceil(PAGE_BYTES) * ENTRY_BYTES];
         self.0.read_exact_at(&mut entries, start / PAGE_BYTES as u64 * ENTRY_BYTES as u64)?;
 
-        let pages = entries.chunks_exact(ENTRY_BYTES).enumerate();
+        let pages = entries.as_chunks::<ENTRY_BYTES>().0.iter().enumerate();
         let used = pages.filter(|(_, entry)| entry[ENTRY_BYTES - 1] & USED != 0);
         Ok(used.map(|(page, _)| (page * PAGE_BYTES) as u64).collect())
     }

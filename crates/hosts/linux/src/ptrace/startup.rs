@@ -63,7 +63,7 @@ pub(crate) fn padded_path(path: &str) -> String {
 
 pub(super) fn auxiliary_vector(memory: Memory) -> io::Result<AuxiliaryVector> {
     let bytes = std::fs::read(format!("/proc/{}/auxv", memory.0))?;
-    let entries = bytes.chunks_exact(2 * u64::BYTES).filter_map(<[u64; 2]>::decode);
+    let entries = bytes.chunks(2 * u64::BYTES).filter_map(<[u64; 2]>::decode);
     Ok(entries.map(|[kind, value]| (kind, value)).collect())
 }
 
@@ -88,7 +88,8 @@ impl Startup<'_> {
 
         // Keep `argc`, `argv` and `envp`. Each array ends with a null pointer.
         let old = memory.read_bytes(stack, end - stack)?;
-        let mut words: Vec<u64> = old.chunks_exact(u64::BYTES).filter_map(u64::decode).collect();
+        let mut words: Vec<u64> =
+            old.as_chunks().0.iter().copied().map(u64::from_le_bytes).collect();
         let mut nulls = (1..words.len()).filter(|index| words[*index] == 0);
         let last = nulls.nth(1).ok_or(BadAddress)?;
         words.truncate(last + 1);

@@ -375,7 +375,7 @@ fn hash_memory(memory: Memory) -> io::Result<u64> {
             let mut entries = vec![0; (end - first).min(PAGES_PER_READ) as usize * u64::BYTES];
             page_map.read_exact_at(&mut entries, first * u64::BYTES as u64)?;
 
-            let entries = entries.chunks_exact(u64::BYTES).filter_map(u64::decode);
+            let entries = entries.as_chunks().0.iter().copied().map(u64::from_le_bytes);
             for (page, _) in
                 (first..).zip(entries).filter(|(_, entry)| entry & PRESENT_OR_SWAPPED != 0)
             {

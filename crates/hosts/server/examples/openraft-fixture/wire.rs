@@ -39,7 +39,7 @@ impl Peer {
 }
 
 pub(crate) fn encode(message: &impl Serialize) -> Vec<u8> {
-    postcard::to_stdvec(message).expect("all messages are serializable")
+    postcard::to_vec(message).expect("all messages are serializable")
 }
 
 async fn send(stream: &mut TcpStream, message: &[u8]) -> io::Result<()> {

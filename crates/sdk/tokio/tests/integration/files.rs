@@ -10,8 +10,8 @@ use std::sync::{Mutex, OnceLock, mpsc};
 use std::time::Instant;
 
 use rand::rngs::StdRng;
-use rand::seq::SliceRandom;
-use rand::{Rng, SeedableRng};
+use rand::seq::IndexedRandom;
+use rand::{RngExt, SeedableRng};
 use squall_tokio::Storage;
 use tokio::time::sleep;
 
@@ -24,19 +24,22 @@ fn path_operation(dir: &Path, files: &mut Vec<File>, rng: &mut StdRng) -> io::Re
     let parent = dir.join(["", "", "d", "d/e%2F", "d/../d"].choose(rng).unwrap());
     let [path, other] = [(); 2].map(|()| parent.join(["a", "b", "c"].choose(rng).unwrap()));
     let any = dir.join(["a", "d", "d/a", "d/e%2F", "a/b", "b/"].choose(rng).unwrap());
-    match rng.gen_range(0..18) {
+    match rng.random_range(0..18) {
         0..=2 => {
             let mut options = File::options();
-            options.read(rng.gen_bool(0.8)).write(rng.gen_bool(0.8)).append(rng.gen_bool(0.2));
-            options.create(rng.gen_bool(0.7)).truncate(rng.gen_bool(0.2));
-            let file = options.create_new(rng.gen_bool(0.1)).open(path)?;
+            options
+                .read(rng.random_bool(0.8))
+                .write(rng.random_bool(0.8))
+                .append(rng.random_bool(0.2));
+            options.create(rng.random_bool(0.7)).truncate(rng.random_bool(0.2));
+            let file = options.create_new(rng.random_bool(0.1)).open(path)?;
             // The offsets of a directory depend on the kind of file system.
             files.extend(file.metadata()?.is_file().then_some(file));
         }
         3 => fs::rename(path, other)?,
         4 => fs::remove_file(any)?,
         5 => fs::create_dir_all(parent)?,
-        6 if rng.gen_bool(0.2) => fs::remove_dir_all(any)?,
+        6 if rng.random_bool(0.2) => fs::remove_dir_all(any)?,
         6 => fs::remove_dir(any)?,
         7 if path != other => return Ok(fs::copy(path, other)?.to_string()),
         8 => return Ok(format!("{:?}", fs::read(any)?)),
@@ -65,11 +68,11 @@ fn path_operation(dir: &Path, files: &mut Vec<File>, rng: &mut StdRng) -> io::Re
 
 /// Performs a random operation on an open file, and describes its result.
 fn file_operation(files: &mut Vec<File>, rng: &mut StdRng) -> io::Result<String> {
-    let index = rng.gen_range(0..files.len());
+    let index = rng.random_range(0..files.len());
     let mut file = &files[index];
-    let at = rng.gen_range(0..40);
-    let mut data: Vec<u8> = (0..rng.gen_range(1..12)).map(|_| rng.r#gen()).collect();
-    let number = match rng.gen_range(0..12) {
+    let at = rng.random_range(0..40);
+    let mut data: Vec<u8> = (0..rng.random_range(1..12)).map(|_| rng.random()).collect();
+    let number = match rng.random_range(0..12) {
         0 | 1 => file.write(&data)? as u64,
         2 => file.write_at(&data, at)? as u64,
         3 => file.write_vectored(&[io::IoSlice::new(&data), io::IoSlice::new(b"!")])? as u64,
@@ -91,7 +94,7 @@ fn random_operations(dir: &Path, seed: u64) -> Vec<String> {
     let mut files = Vec::new();
     let operation = |_| {
         files.truncate(6);
-        let result = match files.is_empty() || rng.gen_bool(0.5) {
+        let result = match files.is_empty() || rng.random_bool(0.5) {
             true => path_operation(dir, &mut files, &mut rng),
             false => file_operation(&mut files, &mut rng),
         };

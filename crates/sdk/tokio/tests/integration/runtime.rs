@@ -85,6 +85,7 @@ async fn sample_randomness(log: Log) {
     log.push(branches);
     log.push((0..20).collect::<HashSet<_>>());
     log.push(rand::random::<u64>());
+    log.push(rand8::random::<u64>());
     log.push(rand9::random::<u64>());
     log.push(spawn_blocking(rand::random::<u64>).await.unwrap());
     let mut bytes = [0; 8];
@@ -106,14 +107,14 @@ fn randomness_depends_only_on_the_seed() {
             scope.spawn(|| assert_eq!(random.log(), first));
         }
     });
-    assert_eq!(first.iter().chain(&other_seed).collect::<HashSet<_>>().len(), 24);
+    assert_eq!(first.iter().chain(&other_seed).collect::<HashSet<_>>().len(), 28);
 }
 
 #[test]
 fn library_that_seeds_itself_once_does_not_change_the_first_run() {
     static ONCE: std::sync::Once = std::sync::Once::new();
     let lazy = script(|_, log| async move {
-        ONCE.call_once(|| rand::RngCore::fill_bytes(&mut rand::rngs::OsRng, &mut [0; 64]));
+        ONCE.call_once(|| rand8::RngCore::fill_bytes(&mut rand8::rngs::OsRng, &mut [0; 64]));
         sample_randomness(log).await;
         Ok(())
     });

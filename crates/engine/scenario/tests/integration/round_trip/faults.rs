@@ -257,7 +257,7 @@ fn disk_fault() -> impl Strategy<Value = DiskFaultOptions> {
             times,
             sync: room,
             age: room + 1,
-            from: Some(u64::from(count) % NODES + 1).filter(|_| unnoticed),
+            from: unnoticed.then_some(u64::from(count) % NODES + 1),
             files,
         })
         .boxed()

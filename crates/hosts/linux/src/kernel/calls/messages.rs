@@ -225,7 +225,7 @@ impl Kernel {
         let mut descriptors = Vec::new();
         while let Some(ControlHeader { len, level, kind }) = ControlHeader::decode(rest) {
             let data = rest.get(ControlHeader::BYTES..len as usize).ok_or(Break::Errno(EINVAL))?;
-            let fds = data.chunks_exact(Fd::BYTES).filter_map(Fd::decode);
+            let fds = data.chunks(Fd::BYTES).filter_map(Fd::decode);
             match (level, kind) {
                 (SOL_SOCKET, SCM_RIGHTS) if data.len() / Fd::BYTES <= MAX_DESCRIPTORS => {
                     for fd in fds {

@@ -45,7 +45,7 @@ impl Function {
         let options = DemangleOptions::new().no_params().no_return_type();
         if self.symbol.starts_with("_Z")
             && let Ok(symbol) = Symbol::new(self.symbol.as_bytes())
-            && let Ok(name) = symbol.demangle(&options)
+            && let Ok(name) = symbol.demangle_with_options(&options)
         {
             return name;
         }

@@ -81,9 +81,9 @@ pub(super) fn inlined(elf: &Elf<'_>) -> gimli::Result<BTreeSet<Address>> {
     while let Some(header) = headers.next()? {
         let unit = dwarf.unit(header)?;
         let mut entries = unit.entries();
-        while let Some((_, entry)) = entries.next_dfs()? {
+        while let Some(entry) = entries.next_dfs()? {
             if entry.tag() == gimli::DW_TAG_subprogram
-                && entry.attr(gimli::DW_AT_abstract_origin)?.is_some()
+                && entry.attr(gimli::DW_AT_abstract_origin).is_some()
                 && let Some(range) = dwarf.die_ranges(&unit, entry)?.next()?
             {
                 inlined.insert(range.begin);

@@ -43,7 +43,9 @@ pub(super) fn caller(
         _ => return None,
     };
     let base = match rules.register(X86_64::RBP) {
-        RegisterRule::Offset(offset) => memory.read_word(stack.wrapping_add_signed(offset))?,
+        Some(RegisterRule::Offset(offset)) => {
+            memory.read_word(stack.wrapping_add_signed(offset))?
+        }
         _ => frame.base,
     };
 

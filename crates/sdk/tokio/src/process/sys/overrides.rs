@@ -10,6 +10,9 @@
 //! else. Variadic functions are defined with fixed parameters, which is compatible on x86-64 and
 //! AArch64 Linux. On these targets, the `*64` functions are aliases of those without the suffix.
 
+#![expect(invalid_runtime_symbol_definitions, reason = "`open` has fixed parameters; see above")]
+#![expect(suspicious_runtime_symbol_definitions, reason = "buffers are `u8`, and not `c_void`")]
+
 use std::ffi::{CStr, c_char, c_int, c_long, c_uint, c_void};
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::time::{Duration, UNIX_EPOCH};
