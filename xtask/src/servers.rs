@@ -102,6 +102,7 @@ fn test_each(
 /// Checks that a server's sweep is deterministic, has no new failure, and finds the `required` ones.
 fn run_sweep(sh: &Shell, squall: &Path, (name, scenario, seeds, required): &Sweep) -> Result<()> {
     let out = repo::scratch(sh, name)?;
+    let is_script = Path::new(scenario).extension() == Some("toml".as_ref());
     // A sweep that names no scenario runs the basic tests, and then `swarm`.
     let scenario = scenario.split(' ').filter(|_| *scenario != "swarm");
     let list = repo::scratch(sh, "known-failures")?.join("list.toml");
@@ -109,16 +110,21 @@ fn run_sweep(sh: &Shell, squall: &Path, (name, scenario, seeds, required): &Swee
 
     let sweep = cmd!(sh, "{squall} sweep {scenario...} --sut server:{name}.toml --seeds {seeds}");
     let sweep = sweep.arg("--known-failures").arg(list).args(["--verify=all", "--out"]).arg(out);
-    check_summary(&repo::summary(sweep)?, required)
+    let summary = repo::summary(sweep)?;
+    check_failures(&summary, required)?;
+
+    // A script leads straight to its known failures, which may end every run before the final checks.
+    let verdict = &summary["verdict"];
+    ensure!(verdict == "pass" || is_script && verdict == "untested", "the verdict is {verdict}");
+    Ok(())
 }
 
-fn check_summary(summary: &Value, required: &[&str]) -> Result<()> {
+fn check_failures(summary: &Value, required: &[&str]) -> Result<()> {
     let groups = summary["signatures"].as_array().into_iter().flatten();
     let new = groups.filter(|group| group["status"] == "new");
     let new: Vec<String> =
         new.map(|group| format!("{}: {}", group["sig"], group["reproduce"])).collect();
     ensure!(new.is_empty(), "new failures: {}", new.join(", "));
-    ensure!(summary["verdict"] == "pass", "the verdict is {}", summary["verdict"]);
 
     let found = repo::matched_failures(summary);
     let missing: Vec<&&str> = required.iter().filter(|name| !found.contains(name)).collect();
@@ -286,9 +292,9 @@ mod tests {
                 "known_failures": [{ "name": "torn-log", "runs": runs }],
             })
         };
-        let error = |summary| check_summary(&summary, &["torn-log"]).unwrap_err().to_string();
+        let error = |summary| check_failures(&summary, &["torn-log"]).unwrap_err().to_string();
 
-        check_summary(&summary(true, 1), &["torn-log"]).unwrap();
+        check_failures(&summary(true, 1), &["torn-log"]).unwrap();
         assert!(error(summary(false, 1)).starts_with("new failures: \"sut/halt\""));
         assert!(error(summary(true, 0)).contains("not found"));
     }
