@@ -14,8 +14,8 @@ use raft::eraftpb::Message;
 use squall_environment::{Delay, Disk, DiskOptions, KeyedRng, RngStream, SharedDisk, StreamKey};
 use squall_node::{Config, RaftNode};
 use squall_system::{
-    BootContext, Effect, Effects, FileEffect, Input, Nanos, NodeId, RaftEvent, RaftStatus, Random,
-    Reply, Request, RequestId, StartMode, System, Timer,
+    BootContext, DiskError, DiskFailure, Effect, Effects, FileEffect, Input, Nanos, NodeId,
+    RaftEvent, RaftStatus, Random, Reply, Request, RequestId, StartMode, System, Timer,
 };
 
 /// A node together with its disk and effect queue.
@@ -149,6 +149,20 @@ impl TestCluster {
             host.disk.borrow_mut().simulate_power_loss();
         }
         self.links.retain(|&(from, to), _| from != id && to != id);
+    }
+
+    /// Asks a node to stop, and fails a sync that precedes its halt. As in the simulator, the failure
+    /// discards all queued effects.
+    pub(crate) fn stop_and_fail_sync(&mut self, id: NodeId) {
+        let host = self.hosts.get_mut(&id).expect("the node exists");
+        let node = host.node.as_mut().expect("the node is running");
+        node.handle(self.now, Input::Stop, &host.effects);
+        let dropped = host.effects.len();
+        host.effects.clear();
+
+        let failure =
+            DiskFailure { effect: "sync", path: "wal".into(), error: DiskError::Io, dropped };
+        self.input(id, Input::DiskFailed(failure));
     }
 
     pub(crate) fn ids(&self) -> Vec<NodeId> {
