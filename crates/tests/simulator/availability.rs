@@ -306,6 +306,26 @@ fn removed_node_that_disrupts_elections_is_isolated_before_the_run_fails() {
 }
 
 #[test]
+fn removed_node_that_is_still_an_outgoing_voter_is_isolated() {
+    // n3 loses power in the joint configuration, and never learns that it has ended.
+    let text = format!(
+        "{UNPROTECTED}\nlimits = {{ duration = '3s', recovery-deadline = '3s' }}\n\
+         [[fault]]\nreconfigure = {{ at = '1300ms', for = '1s', joint = true, remove = ['n3'] }}\n\
+         [[fault]]\nrestart = {{ at = '1200ms', for = '1500ms', how = 'power', node = 'n3', \
+         setup = {{ election-ticks = 2, heartbeat-ticks = 1 }}, \
+         when = 'k:raft.conf node:n3' }}"
+    );
+
+    let mut isolated = 0;
+    for seed in 0..12 {
+        let report = run(&text, seed);
+        assert_eq!(report.verdict, Verdict::Pass, "seed {seed}");
+        isolated += usize::from(crate::exemptions(&report).contains(&"isolated-former-member"));
+    }
+    assert!(isolated > 0, "n3 never disrupted an election");
+}
+
+#[test]
 fn removed_node_that_knows_of_its_removal_is_not_isolated() {
     let text = format!(
         "{UNPROTECTED}\nlimits = {{ duration = '3s', recovery-deadline = '3s' }}\nfault = [\n\

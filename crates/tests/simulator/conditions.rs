@@ -40,11 +40,15 @@ fn until_ends_every_kind_of_lasting_fault() {
         ),
         ("load = { pace = 'none'", "k:op.invoke"),
     ] {
-        let text = format!(
+        let mut text = format!(
             "[[fault]]\n{fault}, at = '400ms', until = 'k:fault.start jump' }}
              [[fault]]\njump = {{ at = '600ms', node = 'n1', by = '1ns' }}"
         );
-        let run = Run::new(&text, &[("limits.duration", "900ms")]);
+        // A follower's tick is only recorded if it starts an election.
+        if fault.starts_with("tick-stall") {
+            text += "\n[[fault]]\npartition = { at = '400ms', for = '1s', shape = 'isolate-n2' }";
+        }
+        let run = Run::new(&text, &[("limits.duration", "1s")]);
         assert_eq!(run.report.verdict, Verdict::Pass, "{fault}");
         let [end] = run.all("k:fault.end fault:f1")[..] else { panic!("{fault} must end once") };
         assert_eq!(
@@ -53,7 +57,7 @@ fn until_ends_every_kind_of_lasting_fault() {
             "{fault}"
         );
         let at = run.first(&format!("{resumed} t:>430ms")).at;
-        assert!((600 * MILLISECOND..900 * MILLISECOND).contains(&at), "{fault} resumed at {at}");
+        assert!((600 * MILLISECOND..1000 * MILLISECOND).contains(&at), "{fault} resumed at {at}");
     }
 }
 

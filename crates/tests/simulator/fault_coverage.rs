@@ -8,7 +8,7 @@ use squall_trace::EventKind;
 use crate::runs::scenarios;
 
 /// The number of seeds to try per scenario before concluding that it never injects a given fault.
-const MAX_SEEDS: u64 = 20;
+const MAX_SEEDS: u64 = 500;
 
 /// The names of the counters for faults that affect individual messages and files.
 const COUNTERS: [&str; 7] = [

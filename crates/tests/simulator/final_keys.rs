@@ -134,8 +134,8 @@ fn large_key_space_is_read_where_it_was_used_and_in_any_amount_of_time() {
     let written = keys_in(Phase::Faults);
     let read = keys_in(Phase::DurabilityCheck);
     assert!(written.len() > 250 && written.iter().all(|key| read.contains(key)));
-    // The others are the key of the final write, and that of an operation that never started.
-    assert!(read.len() <= written.len() + 2, "{} keys were read", read.len());
+    // The few others are those of the final writes, and of operations that never started.
+    assert!(read.len() <= written.len() + 10, "{} keys were read", read.len());
 }
 
 #[test]

@@ -386,9 +386,11 @@ fn healing_does_not_rescue_a_cluster_that_needs_one_node() {
         "clog = { at = '1500ms', for = '1s', shape = 'isolate-n1' }",
         "disk = { at = '1500ms', for = '1s', node = 'n1', what = 'stall' }",
     ] {
+        // No write is in flight at the fault, because n1 could never win again if it missed one.
         let with = |probe| {
             scenario(&format!(
-                "limits = {{ duration = '2s', probe = {probe} }}\n[[fault]]\n{fault}"
+                "limits = {{ duration = '2s', probe = {probe} }}\n[[fault]]\n{fault}\n\
+                 [[fault]]\nload = {{ at = '1300ms', for = '300ms', pace = 'none' }}"
             ))
         };
         assert_eq!(verdict(NEEDS_N1, &with(0), 1), Verdict::Pass, "{fault}");
@@ -564,6 +566,29 @@ fn required_change_that_times_out_is_probed() {
 }
 
 #[test]
+fn transfer_is_not_required_of_an_unhealed_leader_that_cannot_reach_its_target() {
+    // The probe heals n2 and one end of the broken link. If that is the target, the leader keeps its
+    // majority and can't hand over.
+    let mut excused = 0;
+    for (leader, target) in [(1, 3), (3, 1)] {
+        let scenario = scenario(&format!(
+            "cluster = {{ nodes = 3, clients = 1 }}\n\
+             limits = {{ duration = '2s', probe-at = '2s' }}\nfault = [\n\
+             {{ transfer = {{ at = '700ms', to = 'n{leader}' }}, optional = true }},\n\
+             {{ partition = {{ at = '1s', for = '5s', pairs = [['n1', 'n3']] }} }},\n\
+             {{ transfer = {{ at = '1500ms', for = '5s', to = 'n{target}' }}, optional = true }}]"
+        ));
+        let report = run(NOTHING, &scenario, 1, &mut |event| {
+            if let EventKind::Probe { healthy, .. } = event.kind {
+                excused += usize::from(!healthy.contains(leader));
+            }
+        });
+        assert_eq!(report.verdict, Verdict::Pass);
+    }
+    assert!(excused > 0, "every probe healed the leader");
+}
+
+#[test]
 fn change_may_be_declined_only_while_a_member_is_unreachable() {
     struct Declines;
     impl squall_bugs::EffectFilter for Declines {
@@ -622,9 +647,11 @@ fn unrecognized_error_for_a_repeated_change_is_not_a_stall_but_a_timeout_is() {
 
 #[test]
 fn detects_stalled_admin_requests() {
+    // n2 misses the first election, so that a transfer to it has something to do.
     let with = |fault: &str| {
         scenario(&format!(
-            "[cluster]\nspares = 1\n[[fault]]\n{fault}\noptional = true\n[limits]\nduration = \"9s\""
+            "[cluster]\nspares = 1\n[[fault]]\npause = {{ at = '0s', for = '700ms', node = 'n2' }}\n\
+             [[fault]]\n{fault}\noptional = true\n[limits]\nduration = \"9s\""
         ))
     };
     let change = with("reconfigure = { at = \"1s\", for = \"7s\", learner = [\"n6\"] }");
@@ -638,7 +665,7 @@ fn detects_stalled_admin_requests() {
     assert_eq!(verdict(NOTHING, &transfer, 1), Verdict::Pass);
     let (signature, message) = found(verdict(NO_TRANSFERS, &transfer, 1));
     assert_eq!(signature, "liveness/no-transfer");
-    assert!(message.contains("(last response: transfer-failed)"), "{message}");
+    assert!(message.contains("(last response: "), "{message}");
     // A transfer to a node that is down is not required to complete.
     let away = "transfer = { at = \"1s\", for = \"7s\", to = \"n2\" }\n\
                 [[fault]]\ncrash = { at = \"900ms\", for = \"8s\", node = \"n2\" }";

@@ -29,6 +29,7 @@ mod recovering;
 mod replica;
 mod reported;
 mod resources;
+mod retries;
 mod routes;
 mod runs;
 mod scripted;

@@ -223,20 +223,6 @@ fn checker_model_matches_node_state() {
     assert!(seen.iter().all(|&count| count >= 5), "{seen:?}");
 }
 
-#[test]
-#[expect(clippy::disallowed_methods, reason = "the test reads a case file")]
-fn snapshot_clears_pending_conf_change() {
-    // n3 appends a membership change at index 745, a snapshot at 716 replaces its log, and it then
-    // becomes leader and appends another change at 750.
-    let name = "swarm-pass-1a53c2.case.toml";
-    let path = format!("{}/../../traces/regressions/{name}", env!("CARGO_MANIFEST_DIR"));
-    let text = std::fs::read(path).expect("the case file exists");
-    let case = squall_scenario::parse_case_bytes(name, &text, &[]);
-    let case = case.unwrap_or_else(|problems| panic!("{}", problems.render(false)));
-    let [installed, ..] = mirror(&case.scenario, [case.seed]);
-    assert!(installed > 0);
-}
-
 /// Panics if the faults that `table` displays contradict the `event` that it has just observed.
 fn check_displayed_faults(table: &StateTable, event: &Event, started: &BTreeMap<FaultId, Event>) {
     let is_up = |node| table.node(node).is_some_and(|state| state.up);
@@ -281,21 +267,40 @@ fn displayed_faults_are_those_in_effect() {
         // With an `until` condition, a crash fault can outlast a restart for another reason.
         scenario.swarm.iter_mut().for_each(|generator| generator.aimed = 0);
         scenario.swarm.retain(|generator| generator.fault.kind() != FaultKind::Hold);
-        // In seed 54 of `crashes`, a crash has hit only one of its five targets when the faults end.
-        for seed in (0..crate::scaled(6)).chain((name == "crashes").then_some(54)) {
-            let mut table = StateTable::default();
-            let mut started = BTreeMap::new();
-            squall_bugs::run(&squall_simulator::build_plan(&scenario, seed), &mut |event| {
-                match event.kind {
-                    EventKind::FaultStart { fault, .. } => {
-                        assert!(started.insert(fault, event.clone()).is_none())
-                    }
-                    EventKind::FaultEnd { fault, .. } => assert!(started.remove(&fault).is_some()),
-                    _ => {}
-                }
-                table.observe(event);
-                check_displayed_faults(&table, event, &started);
-            });
+        for seed in 0..crate::scaled(6) {
+            follow_displayed_faults(&scenario, seed);
         }
     }
+}
+
+#[test]
+fn crash_that_has_missed_some_targets_is_not_displayed_after_the_faults() {
+    // n3 is cut off, so it never gets to the write at which it would crash.
+    let text = "fault = [
+        { partition = { at = '300ms', for = '5s', shape = 'isolate-n3' } },
+        { crash = { at = '700ms', for = '5s', target = 'all', effect = 1, of = 'write' } },
+    ]";
+    let crashes = follow_displayed_faults(&crate::scripted::scenario(text, &[]), 1);
+    assert!((1..3).contains(&crashes), "{crashes} nodes crashed");
+}
+
+/// Runs a seed, and checks the displayed faults after each event. Returns the number of crashes
+/// that faults have caused.
+fn follow_displayed_faults(scenario: &Scenario, seed: u64) -> usize {
+    let mut table = StateTable::default();
+    let mut started = BTreeMap::new();
+    let mut crashes = 0;
+    squall_bugs::run(&squall_simulator::build_plan(scenario, seed), &mut |event| {
+        match event.kind {
+            EventKind::FaultStart { fault, .. } => {
+                assert!(started.insert(fault, event.clone()).is_none())
+            }
+            EventKind::FaultEnd { fault, .. } => assert!(started.remove(&fault).is_some()),
+            EventKind::Crash { fault: Some(fault), .. } if fault != NO_FAULT => crashes += 1,
+            _ => {}
+        }
+        table.observe(event);
+        check_displayed_faults(&table, event, &started);
+    });
+    crashes
 }

@@ -156,7 +156,7 @@ fn segments_that_are_never_deleted_are_found() {
 fn restarted_snapshot_is_found_unless_its_messages_are_lost() {
     let settings = |fault: &str| {
         format!(
-            "node.snapshot-every = 5\nnode.catch-up-entries = 0
+            "node.snapshot-every = 5\nnode.catch-up-entries = 0\nworkload.mix = {{ put = 1 }}
              fault = [
                {{ crash = {{ at = '300ms', for = '200ms', target = 'follower' }} }},
                {{ links = {{ at = '500ms', for = '450ms', kind = ['Snapshot'], {fault} }} }},

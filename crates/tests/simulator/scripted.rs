@@ -1,6 +1,7 @@
 //! Helpers for tests that run a short, scripted scenario on the built-in node.
 
-use squall_scenario::Scenario;
+use squall_bugs::InjectionPoint;
+use squall_scenario::{Plan, Scenario};
 use squall_simulator::RunReport;
 use squall_trace::{Event, Query};
 
@@ -29,11 +30,25 @@ pub(crate) struct Run {
 impl Run {
     /// Runs seed 1 of a scenario.
     pub(crate) fn of(scenario: &Scenario) -> Run {
+        Run::examine(scenario, squall_bugs::run)
+    }
+
+    /// Runs seed 1 of a scenario, on a node that `bug` has modified.
+    pub(crate) fn with_injection(bug: InjectionPoint, scenario: &Scenario) -> Run {
+        Run::examine(scenario, |plan, observer| {
+            squall_bugs::run_with_injection(bug, plan, observer)
+        })
+    }
+
+    fn examine(
+        scenario: &Scenario,
+        simulate: impl Fn(&Plan, &mut dyn FnMut(&Event)) -> RunReport,
+    ) -> Run {
         let plan = squall_simulator::build_plan(scenario, 1);
         let mut traces = Vec::new();
         let result = squall_simulator::examine(&plan, |plan| {
             let mut events = Vec::new();
-            let report = squall_bugs::run(plan, &mut |event| events.push(event.clone()));
+            let report = simulate(plan, &mut |event| events.push(event.clone()));
             traces.push((report.hash, events));
             report
         });

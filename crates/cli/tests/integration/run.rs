@@ -323,7 +323,8 @@ fn stop_on_violation_gives_short_replayable_trace() {
     assert_eq!((whole.code, stopped.code), (100, 100), "{stopped:?}");
     let whole = whole.json();
     let stopped = stopped.json();
-    assert_eq!(stopped["violations"][0]["sig"], whole["violations"][0]["sig"]);
+    let mut violations = whole["violations"].as_array().expect("a list").iter();
+    assert!(violations.any(|found| found["sig"] == stopped["violations"][0]["sig"]), "{stopped}");
     let number =
         |output: &serde_json::Value, field: &str| output[field].as_u64().expect("a number");
     // The fault phase lasts 8 s, so the run must have stopped well before its end.

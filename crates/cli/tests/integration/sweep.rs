@@ -295,10 +295,11 @@ fn recovery_bound_is_enforced() {
 #[test]
 fn slow_recovery_bug_fails_sweep() {
     let tmp = TestDir::with_scenarios("sweep-slowed");
-    let sweep = "sweep recovery-times --seeds 20 --seed 1 --format json --junit j.xml";
-    let without_bug = run(&tmp, sweep);
+    let sweep = "sweep recovery-times --seed 1 --format json --junit j.xml";
+    let without_bug = run(&tmp, &format!("{sweep} --seeds 10"));
     assert_eq!(without_bug.code, 0, "{without_bug:?}");
-    let slowed = run(&tmp, &format!("{sweep} --inject-bug reconnect-backoff"));
+    let bug = "--inject-bug reconnect-backoff";
+    let slowed = run(&tmp, &format!("{sweep} {bug} --seeds 500 --chunk 5 --max-fail 1"));
     assert_eq!(slowed.code, 100, "{slowed:?}");
     let junit = fs::read_to_string(tmp.path("j.xml")).expect("cannot read the report");
     assert!(junit.contains("type=\"recovery/slow\""), "{junit}");

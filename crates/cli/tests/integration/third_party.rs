@@ -93,10 +93,16 @@ fn async_system_is_run_and_checked() {
     let result = run(&tmp, "", &[&sweep[..], &["--set=limits.duration=1s"]].concat());
     assert_eq!(result.code, 0, "{result:?}");
     assert!(result.stdout.contains("0 failed, 2 passed"), "{result:?}");
-    let failing = ["run", "chaos", "--seed", "313", "--sut", "quorum", "--no-verify"];
-    let settings = ["--set=workload.keys=1", "--set=limits.duration=3s"];
-    // With an explicit trace, the failure is simulated only once.
-    let result = run(&tmp, "once", &[&failing[..], &settings, &["--trace=t.jsonl"]].concat());
+
+    // Uneven delays let two reads of one key ask different majorities during a write.
+    let uneven = "about = 'Uneven delays.'
+        cluster = { nodes = 3, clients = 6 }
+        net.delay = { dist = 'long-tail', min = '100us', median = '1ms', max = '200ms' }
+        workload = { keys = 1, mix = { get = 80, put = 20 } }
+        limits.duration = '1s'";
+    tmp.write("uneven.toml", uneven);
+    let sweep = "sweep uneven.toml --sut quorum --seeds 0..200 --chunk 2 --max-fail 1";
+    let result = run(&tmp, "once", &Vec::from_iter(sweep.split(' ')));
     assert_eq!(result.code, 100, "{result:?}");
     assert!(result.stdout.contains("linearizable/"), "{result:?}");
 }

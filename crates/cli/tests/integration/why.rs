@@ -5,26 +5,21 @@ use crate::test_dir::TestDir;
 #[test]
 fn suggested_inspect_command_explains_the_failure() {
     let dir = TestDir::with_scenarios("why");
-    let result = dir.run(&[
-        "run",
-        "raftexample",
-        "--seed=3",
-        "--set=limits.duration=1s",
-        "--trace",
-        "t.jsonl",
-    ]);
-    assert_eq!(result.code, 100, "{result:?}");
-    let line = result.stdout.lines().find(|line| line.starts_with("  inspect"));
-    let words: Vec<&str> =
-        line.expect("the failure suggests an inspect command").split_whitespace().collect();
-    let reason = dir.run(&words[2..]);
-    let message = reason.stdout.split_whitespace().collect::<Vec<_>>().join(" ");
-    assert!(
-        reason.code == 0 && message.contains("op c1.2 returns ok -> absent (local read) from n4"),
-        "{reason:?}"
-    );
-    // The write succeeded on a retry, after the first attempts found no leader.
-    assert!(message.contains("n3 acknowledged op c4.1 as soon as"), "{reason:?}");
+    let explain = |seed: u64| {
+        let seed = format!("--seed={seed}");
+        let run = ["run", "raftexample", &seed, "--set=limits.duration=1s", "--trace", "t.jsonl"];
+        let result = dir.run(&run);
+        let line = result.stdout.lines().find(|line| line.starts_with("  inspect"))?;
+        let reason = dir.run(&Vec::from_iter(line.split_whitespace().skip(2)));
+        assert_eq!((result.code, reason.code), (100, 0), "{reason:?}");
+
+        // A client's first write succeeds on a retry, because its first attempts find no leader.
+        let message = reason.stdout.split_whitespace().collect::<Vec<_>>().join(" ");
+        let blames_retry = message.contains(".1 as soon as it received it");
+        (blames_retry && message.contains("absent (local read) from n")).then_some(reason)
+    };
+    let reason = (0..50).find_map(explain).expect("a read misses a client's first write");
+
     // Every kind of reference in the explanation is a valid `--why` target.
     let seq = reason.stdout.split("seq ").nth(1).and_then(|rest| rest.split_whitespace().next());
     for target in [seq.expect("the explanation cites an event"), "n1", "n1@1", "n1>n2#1", "c1.1"] {

@@ -29,7 +29,7 @@ fn load_fault_changes_request_rate() {
     let default = asked("to = 'n1'").0.len();
     let (lull, after) = asked("pace = 'none'");
     assert!(lull.is_empty() && after > 0, "{lull:?} during the pause, {after} operations after it");
-    let rush = asked("pace = { closed = { think = '0s' } }").0.len();
+    let rush = asked("to = 'n1', pace = { closed = { think = '0s' } }").0.len();
     let slow_paced = asked("pace = { closed = { think = '200ms' } }").0.len();
     assert!(
         3 * slow_paced < default && default < rush,

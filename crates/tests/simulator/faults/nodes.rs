@@ -53,7 +53,8 @@ fn crash_fires_at_specified_effect() {
     for effect in 1..=12 {
         for stage in ["before", "inside", "after"] {
             let crash = format!(
-                "[limits]\nduration = '1500ms'\n[[fault]]\ncrash = {{ at = '1s', for = '100ms', \
+                "cluster = {{ nodes = 2, clients = 1 }}\nworkload.mix = {{ put = 1 }}\n\
+                 [limits]\nduration = '1500ms'\n[[fault]]\ncrash = {{ at = '1s', for = '100ms', \
                  target = 'leader', effect = {effect}, place = '{stage}' }}"
             );
             let crashes = crashes(&run(&scenario(&crash)));

@@ -114,7 +114,7 @@ fn gradual_backlog_interleaves_senders_but_keeps_their_order() {
         let text = format!(
             "about = 'x'\ncluster = {{ nodes = 1, clients = 4 }}\nlimits.duration = '2s'\n\
              net.in-order = true\n\
-             workload = {{ attempt-timeout = '50ms', op-timeout = '50ms' }}\n\
+             workload = {{ attempt-timeout = '50ms', op-timeout = '50ms', mix = {{ get = 1 }} }}\n\
              [[fault]]\npause = {{ at = '1s', for = '300ms', node = 'n1', gradual = {gradual} }}"
         );
         let scenario = squall_scenario::parse_scenario("x.toml", &text, &[]).unwrap();
