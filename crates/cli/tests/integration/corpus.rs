@@ -26,21 +26,22 @@ fn with_case(name: &str) -> (TestDir, String) {
 #[test]
 fn repository_corpus_verifies() {
     let tmp = TestDir::with_scenarios("kept");
-    let result = tmp.run(&["corpus", "verify", "--max-events=1", "--dir", &repository_corpus()]);
-    assert_eq!(result.code, 0, "{result:?}");
-
-    // Most of these cases test Squall itself, and only with their recorded runs.
-    assert!(!result.stdout.contains(" changed "), "run `cargo xtask golden`: {result:?}");
-    for words in ["no longer", "saved seed"] {
-        assert!(!result.stdout.contains(words), "a case needs a new seed: {result:?}");
-    }
+    let result = tmp.run(&["corpus", "verify", "--dir", &repository_corpus()]);
+    assert_eq!(result.code, 0, "if a golden trace differs, run `cargo xtask golden`: {result:?}");
     for word in ["golden", "known-bugs", "regressions"] {
         assert!(result.stdout.contains(word), "no files from {word} were verified: {result:?}");
     }
-    for entry in fs::read_dir(Path::new(&repository_corpus()).join("regressions")).unwrap() {
-        let path = entry.unwrap().path();
-        let has_guard = fs::read_to_string(&path).unwrap().contains("[require]");
-        assert!(has_guard, "{} does not state the conditions that it guards", path.display());
+}
+
+#[test]
+fn example_regressions_fail_with_their_bug_on_other_seeds() {
+    let examples = fs::read_dir(Path::new(&repository_corpus()).join("regressions")).unwrap();
+    for example in examples {
+        let text = fs::read_to_string(example.unwrap().path()).unwrap();
+        let tmp = TestDir::empty("example");
+        tmp.write("a.case.toml", text.replace("# inject-bug", "inject-bug"));
+        replace_line(&tmp, "a.case.toml", "seed =", "seed = 7000000\n");
+        expect(&tmp, 100, "replay a.case.toml");
     }
 }
 
@@ -301,7 +302,7 @@ fn regression_test_for_a_stall_has_the_default_deadline() {
 
 #[test]
 #[ignore = "slow"]
-fn nightly_shrunk_stall_passes_once_the_bug_is_fixed() {
+fn shrunk_stall_passes_once_the_bug_is_fixed() {
     let tmp = TestDir::empty("shrunk-stall");
     let run = "run membership-storm --seed 0 --inject-bug removed-node-stops-early";
     let failure = expect(&tmp, 100, &format!("{run} --no-verify --trace failure.jsonl"));
