@@ -11,7 +11,11 @@
 //! * `toml`: the block must be a valid scenario, case, scenario fragment or list of faults.
 //! * `rust`: the block is a doctest of the `squall-book` crate.
 //!
+//! If a command's seed no longer has the quoted result, `SQUALL_RECORD=1` finds another one that does.
+//!
 //! Blocks marked `console,no_run` or `toml,ignore` are skipped.
+
+mod seeds;
 
 use std::collections::BTreeSet;
 use std::fs;
@@ -108,6 +112,11 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("../..")
 }
 
+/// Returns whether the tests should update the pages instead of failing.
+fn is_recording() -> bool {
+    std::env::var_os("SQUALL_RECORD").is_some()
+}
+
 /// Returns the README and every chapter of the book.
 fn pages() -> Vec<Page> {
     let mut paths = markdown_files();
@@ -167,8 +176,26 @@ fn run_block(directory: &TestDir, block: &str, errors: &mut Vec<String>) -> Stri
             errors.push("a console block must start with `$ `, without indentation".to_owned());
             return block.to_owned();
         };
-        let output = directory.shell(&command.replacen(CARGO_RUN, "squall ", 1)).output();
-        let result = CompletedProcess::from_output(output.expect("cannot start a shell"));
+        let run = |command: &str| {
+            let output = directory.shell(&command.replacen(CARGO_RUN, "squall ", 1)).output();
+            CompletedProcess::from_output(output.expect("cannot start a shell"))
+        };
+        let mut command = command.to_owned();
+        let mut result = run(&command);
+
+        // The text around the block describes its verdict, so recording must not change that.
+        let quoted = expected.first().and_then(|line| seeds::verdict(line));
+        if is_recording() && quoted.is_some() && seeds::verdict(&result.stdout) != quoted {
+            let successor = seeds::find_successor(&command, |candidate| {
+                result = run(candidate);
+                seeds::verdict(&result.stdout) == quoted
+            });
+            match successor {
+                Some(successor) => command = successor,
+                None => errors.push(format!("`{command}` no longer has the quoted verdict")),
+            }
+        }
+
         let actual: Vec<&str> = result.stdout.lines().collect();
         let mut output = expected;
         if ERROR_CODES.contains(&result.code) {
@@ -176,7 +203,8 @@ fn run_block(directory: &TestDir, block: &str, errors: &mut Vec<String>) -> Stri
         } else if !output_matches(expected, &actual) {
             output = &actual;
         }
-        updated.extend([prompt].iter().chain(output).map(|line| format!("{line}\n")));
+        updated.push_str(&format!("$ {command}\n"));
+        updated.extend(output.iter().map(|line| format!("{line}\n")));
     }
     updated
 }
@@ -184,7 +212,6 @@ fn run_block(directory: &TestDir, block: &str, errors: &mut Vec<String>) -> Stri
 #[test]
 #[ignore = "slow"]
 fn documented_output_matches_real_output() {
-    let is_recording = std::env::var_os("SQUALL_RECORD").is_some();
     let mut blocks = 0;
     let mut failures = Vec::new();
     for page in pages() {
@@ -195,7 +222,7 @@ fn documented_output_matches_real_output() {
             blocks += 1;
             let mut errors = Vec::new();
             let updated = run_block(&directory, block, &mut errors);
-            if updated != block && !is_recording {
+            if updated != block && !is_recording() {
                 errors
                     .push(format!("outdated; set SQUALL_RECORD=1 to replace it with:\n{updated}"));
             }
@@ -205,7 +232,7 @@ fn documented_output_matches_real_output() {
             copied = range.end;
         }
         text.push_str(&page.text[copied..]);
-        if is_recording && text != page.text {
+        if is_recording() && text != page.text {
             fs::write(root().join(&page.path), text).expect("cannot write the page");
         }
     }
@@ -274,14 +301,26 @@ impl Reader {
     }
 
     /// Runs the commands of a `console,slow` block, and checks that they print what it quotes.
-    fn run_block(&mut self, block: &str) -> Result<(), String> {
+    fn run_block(&mut self, page: &Page, block: &str) -> Result<(), String> {
         let lines: Vec<&str> = block.lines().collect();
         for example in lines.chunk_by(|_, next| !next.starts_with("$ ")) {
             let command = example[0].strip_prefix("$ ").ok_or("the block must start with `$ `")?;
             let output = self.run(command)?;
-            if let Some(quote) = missing_quote(&example[1..].join("\n"), &output) {
-                return Err(format!("`{command}` did not print:\n{quote}\nIt printed:\n{output}"));
+            let quoted = example[1..].join("\n");
+            let Some(quote) = missing_quote(&quoted, &output) else { continue };
+
+            let prints_quote = |candidate: &str| {
+                self.run(candidate).is_ok_and(|output| missing_quote(&quoted, &output).is_none())
+            };
+            if is_recording()
+                && let Some(successor) = seeds::find_successor(command, prints_quote)
+            {
+                let path = root().join(&page.path);
+                let text = fs::read_to_string(&path).expect("cannot read the page");
+                fs::write(path, text.replace(command, &successor)).expect("cannot write the page");
+                continue;
             }
+            return Err(format!("`{command}` did not print:\n{quote}\nIt printed:\n{output}"));
         }
         Ok(())
     }
@@ -319,7 +358,7 @@ fn follow_example(page: &Page) -> Result<(), String> {
         let block = &page.text[range.clone()];
         let result = match language.split_once(",file=") {
             Some((language, name)) => reader.edit(name, language, block),
-            None if language == "console,slow" => reader.run_block(block),
+            None if language == "console,slow" => reader.run_block(page, block),
             None => Ok(()),
         };
         result.map_err(|error| format!("{}: {error}", page.location(range.start)))?;
@@ -577,7 +616,7 @@ fn server_reference_lists_the_keys_of_the_schema() {
         expected.push_str(&format!("\n### Keys of {title}\n{HEADER}"));
         describe_keys(&definitions[name], definitions, "", &mut expected);
     }
-    if std::env::var_os("SQUALL_RECORD").is_some() {
+    if is_recording() {
         fs::write(path, expected).expect("cannot write the page");
     } else {
         assert!(page == expected, "the list of keys is outdated; run with SQUALL_RECORD=1");
