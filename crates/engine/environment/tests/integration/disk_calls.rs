@@ -95,8 +95,7 @@ fn calls_return_injected_errors_immediately() {
         );
         assert!(!fired.is_empty(), "{}", kind.name());
         let bytes = after_power_loss(&disk, "d/f").unwrap();
-        let full = kind == DiskFault::Full;
-        assert_eq!(bytes, if full { &b"old.ne"[..] } else { b"old." }, "{}", kind.name());
+        assert_eq!(bytes, b"old.", "{}", kind.name());
     }
 }
 

@@ -301,3 +301,18 @@ fn survival_and_tear_rates_match_options() {
     assert!(whole.abs_diff(20_000 * 3875 / 10_000) < 400, "{whole} writes survived intact");
     assert!(torn.abs_diff(20_000 * 1750 / 10_000) < 330, "{torn} writes were torn");
 }
+
+#[test]
+fn interrupted_overwrite_leaves_each_sector_old_or_new() {
+    let mut found = std::collections::BTreeSet::new();
+    for seed in 0..100 {
+        let mut disk = disk(seed, 0, 0);
+        let old = Op::Append("a".to_owned(), b"oooooooo".to_vec());
+        disk.perform(&effect(&old)).expect("no fault is active");
+        disk.perform_interrupted(&effect(&Op::Write("a".to_owned(), 1, b"NNNNNNN".to_vec())));
+        found.insert(disk.read("a").expect("the file is readable").expect("the file exists"));
+    }
+
+    let expected: [&[u8]; 3] = [b"oNNNNNNN", b"oNNNoooo", b"oooooooo"];
+    assert_eq!(Vec::from_iter(found), expected);
+}
