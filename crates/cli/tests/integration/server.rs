@@ -71,7 +71,7 @@ fn python_example_passes_with_both_front_ends() {
 
 #[test]
 #[ignore = "slow"]
-fn nightly_raftkv_survives_power_failures_and_replays_with_its_log() {
+fn raftkv_survives_power_failures_and_replays_with_its_log() {
     let tmp = directory("server-replay", |_| raftkv());
     let run = ["run", "s.toml", "--sut", "server:kv.toml", "--seed", "1", "--trace", "t.jsonl"];
     let result = tmp.run(&run);
@@ -476,7 +476,7 @@ fn with_stale_reads(name: &str) -> TestDir {
 
 #[test]
 #[ignore = "slow"]
-fn nightly_sweep_explains_failures_without_running_each_of_them_twice() {
+fn sweep_explains_failures_without_running_each_of_them_twice() {
     let tmp = with_stale_reads("server-sweep");
     let sweep = "sweep lagging.toml --sut server:kv.toml --seeds 0..3 --verify none --format json";
     let summary = crate::sweep::summary(&crate::sweep::run(&tmp, sweep));
@@ -523,7 +523,7 @@ fn shrink_stale_read(flags: &str) -> u64 {
 
 #[test]
 #[ignore = "slow"]
-fn nightly_failure_shrinks_to_a_case_that_fails_for_most_seeds() {
+fn failure_shrinks_to_a_case_that_fails_for_most_seeds() {
     shrink_stale_read("");
 }
 
@@ -702,7 +702,7 @@ fn abandoned_seed_of_a_correct_system_has_no_violation() {
 
 #[test]
 #[ignore = "needs Python and socat"]
-fn nightly_wrapper_in_the_guide_relays_a_socket_and_fetches_a_token() {
+fn wrapper_in_the_guide_relays_a_socket_and_fetches_a_token() {
     let guide = include_str!("../../../book/src/reference/servers/starting.md");
     let mut blocks = guide.split("```").filter_map(|block| block.strip_prefix("toml,ignore\n"));
     let recipe = blocks.find(|block| block.contains("wrapper = ")).expect("the guide has a recipe");

@@ -172,7 +172,7 @@ fn removal_must_have_an_effect_even_if_nothing_reports_the_members() {
 
 #[test]
 #[ignore = "slow"]
-fn nightly_failure_in_a_prolonged_fault_phase_can_be_shrunk() {
+fn failure_in_a_prolonged_fault_phase_can_be_shrunk() {
     let server = load(&defects::description("").replace("POST /remove", "POST /digest")).unwrap();
     let text = server.basic_test("remove-node").unwrap();
     let deadline = [("limits.recovery-deadline".to_owned(), "2s".to_owned())];
