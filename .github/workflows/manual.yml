@@ -60,14 +60,14 @@ jobs:
           - { task: servers openraft-rocksdb, apt: librocksdb-dev libclang-dev protobuf-compiler }
           - { task: servers d-engine, apt: librocksdb-dev libclang-dev protobuf-compiler }
     steps:
-      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
       # A runner guarantees only 14 GB, and one of the long tests alone writes 12 GB.
       - name: Free disk space
         if: matrix.free-disk
         run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
-      - uses: actions/setup-go@d35c59abb061a4a6fb18e82ac0862c26744d6ab5 # v5.5.0
+      - uses: actions/setup-go@d8cbb8045d7f43706b9177cceb36c1f91a6644d5 # v7.1.0
         if: matrix.go
         with:
           go-version: "1.27"
@@ -107,7 +107,7 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 60
     steps:
-      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
       - run: sudo env "HOME=$HOME" "PATH=$PATH" cargo xtask ext4
@@ -137,7 +137,7 @@ jobs:
           apt-get install --yes --no-install-recommends \
             build-essential ca-certificates git rustup ${{ matrix.apt }}
           rustup toolchain install stable --profile minimal
-      - uses: actions/checkout@11bd71901bbe5b1630ceea73d27597364c9af683 # v4.2.2
+      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
       - run: cargo xtask ${{ matrix.task }}

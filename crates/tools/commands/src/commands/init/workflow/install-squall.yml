@@ -1,4 +1,4 @@
-      - uses: actions/cache/restore@5a3ec84eff668545956fd18022155c47e93e2684 # v4.2.3
+      - uses: actions/cache/restore@55cc8345863c7cc4c66a329aec7e433d2d1c52a9 # v6.1.0
         id: installed
         with:
           path: ~/.cargo/bin/squall
@@ -8,7 +8,7 @@
         if: ${{ steps.installed.outputs.cache-hit != 'true' }}
         run: cargo +stable install --locked --git "$SQUALL_GIT" --rev "$SQUALL_REV" squall-cli
       # Save it now, because the job fails if a sweep finds a bug.
-      - uses: actions/cache/save@5a3ec84eff668545956fd18022155c47e93e2684 # v4.2.3
+      - uses: actions/cache/save@55cc8345863c7cc4c66a329aec7e433d2d1c52a9 # v6.1.0
         if: ${{ steps.installed.outputs.cache-hit != 'true' }}
         with:
           path: ~/.cargo/bin/squall

@@ -1,4 +1,4 @@
-      - uses: actions/cache/restore@5a3ec84eff668545956fd18022155c47e93e2684 # v4.2.3
+      - uses: actions/cache/restore@55cc8345863c7cc4c66a329aec7e433d2d1c52a9 # v6.1.0
         id: built
         with:
           path: |
@@ -9,7 +9,7 @@
       # With the same profile and features as the commands below, everything is compiled only once.
       - run: cargo test --profile sweep -F cli --no-run
       # Save the build now, because the job fails if a test or a sweep finds a bug.
-      - uses: actions/cache/save@5a3ec84eff668545956fd18022155c47e93e2684 # v4.2.3
+      - uses: actions/cache/save@55cc8345863c7cc4c66a329aec7e433d2d1c52a9 # v6.1.0
         if: ${{ steps.built.outputs.cache-hit != 'true' }}
         with:
           path: |
