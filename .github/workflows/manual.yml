@@ -24,8 +24,6 @@ jobs:
           - { task: debugger, apt: gdb }
           - { task: slurm, apt: slurmctld slurmd slurm-client munge }
           - { task: engines, apt: libsqlite3-dev liblmdb-dev }
-          # The browser tests use the runner's Chrome.
-          - { task: long-tests, free-disk: true }
           - { task: package }
           - { task: workflows, go: true, free-disk: true }
           - task: determinism i686 aarch64
@@ -63,7 +61,7 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
-      # A runner guarantees only 14 GB, and one of the long tests alone writes 12 GB.
+      # A runner guarantees only 14 GB.
       - name: Free disk space
         if: matrix.free-disk
         run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet

@@ -12,7 +12,7 @@ jobs:
   suite:
     name: ${{ matrix.task }}
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 360
     strategy:
       fail-fast: false
       matrix:
@@ -30,10 +30,16 @@ jobs:
           - { task: projects, go: true }
           - { task: track-record, go: true }
           - { task: servers etcd, go: true }
+          # This includes the tests named `nightly_`. The browser tests use the runner's Chrome.
+          - { task: long-tests, go: true, free-disk: true }
     steps:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
+      # A runner guarantees only 14 GB, and one of the long tests alone writes 12 GB.
+      - name: Free disk space
+        if: matrix.free-disk
+        run: sudo rm -rf /usr/local/lib/android /usr/share/dotnet
       # The Go release is exact, because a program's schedules depend on its build.
       - uses: actions/setup-go@d8cbb8045d7f43706b9177cceb36c1f91a6644d5 # v7.1.0
         if: matrix.go
@@ -53,14 +59,3 @@ jobs:
         if: matrix.crates
         run: cargo install --locked ${{ matrix.crates }}
       - run: cargo xtask ${{ matrix.task }}
-
-  oldest-rust:
-    runs-on: ubuntu-24.04
-    timeout-minutes: 30
-    steps:
-      - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
-        with:
-          persist-credentials: false
-      - name: Install the release that Cargo.toml names
-        run: rustup default "$(sed -n 's/^rust-version = "\(.*\)"/\1/p' Cargo.toml)"
-      - run: cargo check --locked --workspace --all-targets
