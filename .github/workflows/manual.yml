@@ -34,7 +34,7 @@ jobs:
           - { task: ecosystem, apt: protobuf-compiler, free-disk: true }
           - { task: serious-bugs adapters/ }
           - { task: serious-bugs go/, go: true }
-          - { task: serious-bugs nats, go: true, modules: github.com/nats-io/nats-server/v2@v2.15.3 }
+          - { task: serious-bugs nats, go: true, modules: github.com/nats-io/nats-server/v2@v2.15.4 }
           - { task: serious-bugs vault, conda: vault=2.0.1 }
           - { task: serious-bugs zookeeper, java: true }
           - { task: soak raft-0.7 openraft-0.9 omnipaxos-0.2 noraft-0.7 }
