@@ -405,6 +405,25 @@ fn workflows_install_squall_with_stable_rust_and_save_each_cache_before_any_test
     }
 }
 
+/// The container only sees the project's directory, so the JDK must be copied there.
+#[test]
+fn workflow_of_a_maven_project_copies_a_jdk_without_links() {
+    let tmp = TestDir::empty("init-jdk");
+    tmp.write("pom.xml", "<project/>");
+    let workflow = generate_workflow(&tmp, &["--server", "."]);
+    let copy = step_script(&workflow["jobs"]["sweep"], "Copy the JDK");
+
+    tmp.write("java", "#!/bin/sh\necho started\n");
+    let install = "install -D java runner/bin/java; ln -s java runner/bin/link";
+    let check = "rm -r runner; find .squall -type l; .squall/jdk/bin/java";
+    let script = format!("set -e\n{install}\nJAVA_HOME=$PWD/runner\n{copy}\n{check}");
+    let result = CompletedProcess::from_output(tmp.shell(&script).output().expect("sh"));
+    assert_eq!(result.stdout, "started\n", "{result:?}");
+
+    let docker_run = fs::read_to_string(tmp.path(".github/squall/docker-run.sh")).unwrap();
+    assert!(docker_run.contains(":/project/.squall/jdk/bin:"), "{docker_run}");
+}
+
 #[test]
 fn system_workflow_extracts_reproduce_command() {
     let tmp = TestDir::empty("init-again");

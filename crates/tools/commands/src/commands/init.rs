@@ -425,8 +425,8 @@ fn server_files(directory: &Path, squall: Option<&str>) -> Result<Vec<Part>, Com
         known_failures_file(),
     ];
     if let Some(url) = squall {
-        let install = include_str!("init/workflow/install-etcd.yml");
-        files.push(workflow::for_server(&Revision::head_of(url)?, DESCRIPTION, install));
+        let install = workflow::install_server(directory);
+        files.push(workflow::for_server(&Revision::head_of(url)?, DESCRIPTION, &install));
     }
     files.extend(workflow::container_files(directory, squall.is_some()));
     Ok(files)

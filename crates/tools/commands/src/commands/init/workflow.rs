@@ -222,6 +222,17 @@ pub(super) fn for_python(squall: &Revision) -> String {
     sweep.render()
 }
 
+/// Returns the steps that install the example server, which the user replaces with their own. If Maven
+/// or Gradle builds the project in `root`, they also install a JDK.
+pub(super) fn install_server(root: &Path) -> String {
+    const JVM_BUILD_FILES: [&str; 5] =
+        ["pom.xml", "build.gradle", "build.gradle.kts", "settings.gradle", "settings.gradle.kts"];
+
+    let needs_jdk = JVM_BUILD_FILES.iter().any(|file| root.join(file).exists());
+    let jdk = if needs_jdk { include_str!("workflow/install-jdk.yml") } else { "" };
+    format!("{jdk}{}", include_str!("workflow/install-etcd.yml"))
+}
+
 /// Returns the workflow for the server in `description`, which the steps in `build` put
 /// into `.squall/bin`.
 pub(super) fn for_server(squall: &Revision, description: &str, build: &str) -> Part {

@@ -1,6 +1,7 @@
 #!/bin/sh
-# Runs a command in the image that .squall/image names, with the programs in .squall/bin. A server's
-# trace only replays with the same libraries, so use this both in CI and to debug a failure from there.
+# Runs a command in the image that .squall/image names, with the programs in .squall/bin, and the JDK
+# in .squall/jdk if there is one. A server's trace only replays with the same libraries, so use this both
+# in CI and to debug a failure from there.
 #
 # Usage, in the project's directory: sh .github/squall/docker-run.sh squall ARGUMENT...
 set -eu
@@ -8,7 +9,7 @@ image=$(cat .squall/image)
 
 # Build the arguments from the last to the first.
 # shellcheck disable=SC2016 # The container's shell expands these variables.
-set -- --entrypoint sh -- "$image" -c 'PATH=/project/.squall/bin:$PATH exec "$@"' sh "$@"
+set -- --entrypoint sh -- "$image" -c 'PATH=/project/.squall/bin:/project/.squall/jdk/bin:$PATH exec "$@"' sh "$@"
 if [ -t 0 ] && [ -t 1 ]; then
   set -- --interactive --tty "$@"
 fi
