@@ -3,7 +3,8 @@
 #
 #   squall sweep manifest chaos --seeds 0..1000000 --out manifest.json      # on the volume
 #   kubectl apply -f kubernetes.yaml
-#   kubectl wait --for=condition=Complete --timeout=24h job/squall-sweep
+#   until kubectl get job/squall-sweep -o jsonpath='{.status.conditions[*].type}' |
+#     grep -qwE 'Complete|Failed'; do sleep 10; done
 #   squall sweep merge --manifest manifest.json chunks                      # on the volume
 apiVersion: batch/v1
 kind: Job
