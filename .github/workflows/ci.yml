@@ -57,7 +57,7 @@ jobs:
           curl -sSfL -o protoc.zip https://github.com/protocolbuffers/protobuf/releases/download/v21.12/protoc-21.12-osx-aarch_64.zip
           unzip -q protoc.zip -d protoc
           echo "$PWD/protoc/bin" >> "$GITHUB_PATH"
-      - name: Run the README's first command, and compare its hash
+      - name: Run the README's first seed, and compare its hash
         shell: bash
         run: |
           expected=$(grep -m 1 -oE 'hash [0-9a-f]{12}' README.md)
