@@ -73,6 +73,21 @@ fn version_trace_and_manifest_include_the_revision() {
     assert_eq!(tmp.run(&["replay", "other.jsonl"]).code, 0);
 }
 
+/// The changelog's headings are dates, so users need theirs to find the steps that apply.
+#[test]
+fn long_version_has_the_date_of_its_commit() {
+    let tmp = TestDir::empty("commit-date");
+    let stdout = tmp.run(&["--version"]).stdout;
+    let (_, revision) = stdout.split_once('+').expect("the version has a revision");
+    let hash: String = revision.chars().take_while(char::is_ascii_hexdigit).collect();
+
+    let repository = env!("CARGO_MANIFEST_DIR");
+    let log = format!("git -C '{repository}' log -1 --format=%cs '{hash}' -- || echo unknown");
+    let date = tmp.shell(&log).output().expect("cannot start a shell").stdout;
+    let date = String::from_utf8_lossy(&date);
+    assert!(stdout.contains(&format!(" ({})\n", date.trim())), "{date}: {stdout}");
+}
+
 #[test]
 fn every_header_labels_the_built_in_node() {
     let tmp = TestDir::empty("built-in-label");

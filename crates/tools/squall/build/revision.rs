@@ -16,15 +16,26 @@ use std::{env, fs};
 const DIGITS: usize = 12;
 
 /// Sets the compile-time environment variable `variable` to the version and revision, and tells
-/// cargo when to rerun the build script.
+/// cargo when to rerun the build script. A second variable, with the suffix `_DATE`, has the date of
+/// the commit, or `unknown` if git doesn't have that commit.
 ///
 /// `crates` lists the directories, under `crates`, whose changes mark the build as dirty.
 pub(crate) fn set(variable: &str, crates: &[&str]) {
     let root = package().join("../../..");
     let version = env::var("CARGO_PKG_VERSION").expect("cargo sets CARGO_PKG_VERSION");
     let revision = packaged().or_else(|| from_git(&root, crates));
+    let date = revision.as_deref().and_then(|revision| commit_date(&root, revision));
+
     let revision = revision.unwrap_or_else(|| "unknown".to_owned());
+    let date = date.unwrap_or_else(|| "unknown".to_owned());
     println!("cargo::rustc-env={variable}={version}+{revision}");
+    println!("cargo::rustc-env={variable}_DATE={date}");
+}
+
+/// Returns the date on which `revision` was committed, such as `2027-01-08`.
+fn commit_date(root: &Path, revision: &str) -> Option<String> {
+    let hash = revision.trim_end_matches("-dirty");
+    git(root, &["log", "-1", "--no-show-signature", "--format=%cs", hash, "--"])
 }
 
 /// Returns the package directory. This is read at run time rather than with `env!`, because the

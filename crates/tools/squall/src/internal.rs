@@ -18,11 +18,13 @@ pub use crate::sut::Runner;
 /// The version and source revision of this crate, such as `0.1.0+2f0c5e1a9d77`.
 pub const VERSION: &str = env!("SQUALL_VERSION");
 
-/// The output of `--version`: the Squall version, compiler, target and `Cargo.lock` hash. A seed is
-/// only guaranteed to produce the same run if all of these match.
+/// The output of `--version`: the Squall version, the date of its commit, the compiler, the target and
+/// the `Cargo.lock` hash. A seed is only guaranteed to produce the same run if all of these match.
 pub const BUILD: &str = concat!(
     env!("SQUALL_VERSION"),
-    "\nrustc ",
+    " (",
+    env!("SQUALL_VERSION_DATE"),
+    ")\nrustc ",
     env!("SQUALL_RUSTC"),
     ", ",
     env!("SQUALL_TARGET"),
