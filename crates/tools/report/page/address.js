@@ -20,10 +20,12 @@ class Address {
    */
   read(url) {
     const changes = Object.fromEntries(new URLSearchParams(new URL(url).hash.slice(1)));
+    this.page.toOpeningScreen();
+    if (!Object.keys(changes).length) return;
     this.page.restore({ ...this.page.opening, ...changes });
 
     // A link that was written by hand may have an event, but no range that contains it.
-    if (!changes.range) this.page.select(this.page.selected, this.page.selectedLog);
+    if (!changes.range && !changes.lanes) this.page.select(this.page.selected, this.page.selectedLog);
   }
 
   /** Schedules an update of the address. */

@@ -187,6 +187,12 @@ function showTip(page, event) {
   tip.hidden = !isNear;
   if (!isNear) return;
   tip.textContent = `${shortTime(page.run.time[pos])} ${actor(page.run, pos)} ${describe(page.run, pos)}`;
-  tip.style.left = `${Math.min(event.offsetX + 12, find('#stage').clientWidth - 300)}px`;
-  tip.style.top = `${event.offsetY + 14}px`;
+
+  // The stage clips its contents, so near its lower edge, the tooltip goes above the pointer.
+  const { clientWidth, clientHeight, scrollTop } = page.stage;
+  tip.style.left = '0';
+  const { offsetWidth: width, offsetHeight: height } = tip;
+  const fitsBelow = event.offsetY + 14 + height <= scrollTop + clientHeight;
+  tip.style.left = `${Math.max(0, Math.min(event.offsetX + 12, clientWidth - width - 1))}px`;
+  tip.style.top = `${fitsBelow ? event.offsetY + 14 : Math.max(scrollTop, event.offsetY - 14 - height)}px`;
 }

@@ -10,6 +10,10 @@ function exposeApi(page) {
     get selected() {
       return page.run.events[page.selected]?.seq;
     },
+    /** The event whose state the panes show. On the opening screen, it is that of the violation. */
+    get cursor() {
+      return page.run.events[page.cursor];
+    },
     get hits() {
       return page.hits.length;
     },
@@ -32,7 +36,7 @@ function exposeApi(page) {
       const { pen, points, disk } = page.drawn;
       const ticks = page.axis.marks(page.from, page.to, pen.right - pen.left).map(([at, text]) => [pen.x(at), text]);
       const { latency, throughput } = page.overview ?? {};
-      return { labels: pen.placed, ticks, points, disk, latency, throughput, shaded: faultPeriods(page.run),
+      return { labels: pen.placed, cutOff: pen.cutOff, ticks, points, disk, latency, throughput, shaded: faultPeriods(page.run),
         programs: page.run.programs.length };
     },
     xOf: (seq) => page.drawn.pen.xOf(posOfSeq(page.run, seq)),
@@ -63,6 +67,7 @@ async function main() {
   page.address.read(location.href);
   exposeApi(page);
   new ResizeObserver(() => page.redraw()).observe(find('#stage'));
+  find('#stage').addEventListener('scroll', () => page.redraw());
   matchMedia('(prefers-color-scheme: dark)').addEventListener('change', () => {
     page.ink = readColors();
     page.redraw();

@@ -12,7 +12,8 @@ class Page {
     this.table = new Table(this);
     this.address = new Address(this);
     // The position of the violation, or of the last event if there is none.
-    this.moment = run.about.violation ? momentOfViolation(run) : run.count - 1;
+    this.moment = run.about.violation ? momentOfViolation(run, run.about.violation, run.about.why?.deviant) : run.count - 1;
+    this.decisiveStep = run.steps.find(({ pos, operation }) => (operation?.end ?? pos) === this.moment) ?? run.steps.at(-1);
     const reasons = reasonPositions(run);
     this.causesOfViolation = withCauses(run, [...reasons, ...run.steps.flatMap(({ pos, operation }) => [pos, operation?.end ?? -1])]);
     this.relatedFaults = faultsOf(run, reasons);
@@ -54,6 +55,7 @@ class Page {
       heartbeats: String(!this.hidesHeartbeats),
       points: String(this.showsPoints),
       range: [this.from, this.to].map((at) => Number(at.toFixed(2))).join('_'),
+      lanes: String(Math.round(this.stage.scrollTop)),
     };
   }
 
@@ -81,8 +83,7 @@ class Page {
     this.table.scroll.scrollTop = 0;
     this.moveTo(this.selected < 0 ? this.openingCursor : this.selected);
     this.draw();
-    if (this.selected < 0) revealEvidence(this);
-    else revealEvent(this, this.selected);
+    this.stage.scrollTop = Number(state.lanes);
   }
 
   // Queries used while drawing.
@@ -189,10 +190,17 @@ class Page {
   }
 
   /** Returns the whole page to the opening screen. */
-  toViolation() {
-    if (!this.run.about.violation) return;
+  toOpeningScreen() {
     this.restore(this.opening);
-    find('#story').scrollTop = 0;
+    for (const pane of document.querySelectorAll('#sentence, #story, #cluster')) pane.scrollTo(0, 0);
+
+    // The lanes that fit depend on the window, so their place is only known once they are drawn.
+    revealEvidence(this);
+    this.opening.lanes = this.state().lanes;
+  }
+
+  toViolation() {
+    if (this.run.about.violation) this.toOpeningScreen();
   }
 
   /** Zooms around a coordinate. The default is the cursor if that is in view, so that it stays there. */
@@ -355,11 +363,25 @@ class Page {
   }
 }
 
-/** Returns the position of the last piece of evidence, or else of the last event before the violation. */
-function momentOfViolation(run) {
-  const { at } = run.about.violation;
-  const last = Math.max(-1, ...run.core);
-  return run.time[last] === at ? last : posAtTime(run, at);
+/**
+ * Returns the position of the event at which a violation happened, which may be long before its report.
+ * That is its last piece of evidence, if any has its time. A stall has none, so it happens with its own report.
+ * @param {ReturnType<typeof readRun>} run
+ * @param {{ at: number, core: number[], msg: string }} violation
+ * @param {string} [deviant] The node at fault. Its evidence is preferred, as is that of a disk that can't be read.
+ * @returns {number}
+ */
+function momentOfViolation(run, { at, core, msg }, deviant) {
+  const evidence = core.map((seq) => posOfSeq(run, seq)).filter((pos) => run.time[pos] === at);
+  const isAtFault = ({ node, refused }) => refused || (deviant && node === deviant);
+  const decisive = evidence.findLast((pos) => isAtFault(run.events[pos])) ?? evidence.at(-1);
+  if (decisive !== undefined) return decisive;
+
+  // A run reports many violations at its end, and the report of another one would be misleading.
+  const isOtherReport = (pos) => run.events[pos]?.k === 'check.violation' && run.events[pos].msg !== msg;
+  let pos = posAtTime(run, at);
+  while (isOtherReport(pos)) pos--;
+  return pos;
 }
 
 /** Returns the key that all of the violation's operations access, if there is one. */

@@ -32,6 +32,8 @@ function renderHeader(page) {
 /** Makes a button copy the text of `source`. If the browser doesn't allow that, it selects the text. */
 function bindCopy(button, source) {
   button.addEventListener('click', async () => {
+    // The clipboard holds only one text.
+    for (const other of document.querySelectorAll('#copy, #recipe button')) other.textContent = 'Copy';
     try {
       await navigator.clipboard.writeText(source.textContent);
       button.textContent = 'Copied';
@@ -62,7 +64,12 @@ function renderOtherViolations(page) {
   const [button, section] = [find('#more'), find('#others')];
   button.hidden = section.hidden = !others.length;
   button.textContent = `+${others.length} more`;
-  const rows = others.map(({ seq, t, sig, msg }) => ({ seq, t, who: `${sig}:`, text: msg }));
+  const rows = others.map((report) => {
+    // If the time of a violation is unknown, it is 0.
+    const at = report.at || report.t;
+    const moment = events[momentOfViolation(page.run, { ...report, at })] ?? report;
+    return { seq: moment.seq, t: at, who: `${report.sig}:`, text: report.msg };
+  });
   section.append(eventList(page, rows));
   button.addEventListener('click', () => {
     section.open = true;
@@ -108,6 +115,7 @@ function renderWhy(page) {
     const text = element('span');
     text.append(...(step.operation ? operationSummary(run, step.operation) : eventSummary(run, step.pos)));
     item.append(element('b', step.number), text);
+    item.classList.toggle('decisive', step === page.decisiveStep);
     onActivate(item, () => page.select(step.operation?.end >= 0 ? step.operation.end : step.pos));
     return item;
   }));
@@ -318,12 +326,13 @@ function renderSelected(page) {
   if (operation && selected !== operation.begin) step('← invocation', operation.begin);
   if (operation?.end > selected) step('completion →', operation.end);
   const fields = element('dl');
-  for (const [name, value] of [...(operation ? operationFields(run, operation) : []), ...eventFields(run, event), ...unsyncedFields(run, selected)]) {
+  for (const [name, value] of [...(operation ? operationFields(run, operation) : []), ...unsyncedFields(run, selected), ...eventFields(run, event)]) {
     const field = element('div');
     field.append(element('dt', name), element('dd', collapsePadding(typeof value === 'string' ? value : JSON.stringify(value))));
     fields.append(field);
   }
   box.replaceChildren(...parts, fields);
+  find('#choice').scrollTop = 0;
 }
 
 /** Returns the fields of an event as in the trace, except for those that are shown elsewhere. */
@@ -342,15 +351,15 @@ function operationFields(run, { begin, end, point }) {
 function renderFaults(page) {
   const { run } = page;
   find('#faults').hidden = !run.faults.length;
-  const losses = new Map(run.events.filter(lossOf).map((event) => [event.fault, `: ${lossOf(event)}`]));
   const rows = run.faults.map((fault) => {
     const row = element('tr', undefined, { class: page.relatedFaults.has(fault.id) ? 'related' : 'unrelated' });
-    const outcome = fault.isUnused ? ' (armed, but never triggered)' : losses.get(fault.id) ?? '';
+    const loss = lossOf(run.events[fault.crash]);
+    const outcome = fault.isUnused ? ' (armed, but never triggered)' : loss && `: ${loss}`;
     const text = faultText(run, fault).replace(/fault [^(]+ \((.*?)\)/, '$1') + outcome;
-    row.classList.toggle('lossy', losses.has(fault.id));
+    row.classList.toggle('lossy', Boolean(loss));
     const end = fault.end >= 0 ? shortTime(run.time[fault.end]) : '';
     for (const cell of [fault.id, text, shortTime(run.time[fault.begin]), end]) row.append(element('td', cell));
-    onActivate(row, () => page.select(fault.begin));
+    onActivate(row, () => page.select(fault.crash < 0 ? fault.begin : fault.crash));
     return row;
   });
   find('#faults tbody').replaceChildren(...rows);

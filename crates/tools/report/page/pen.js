@@ -65,6 +65,8 @@ class Pen {
     this.labels = [];
     // The texts of the labels that had room.
     this.placed = [];
+    // The texts of those that cross the right edge.
+    this.cutOff = [];
     // The boxes that labels must keep clear of, as [left, top, right, bottom].
     this.taken = [];
     // Callbacks that draw on top of the labels.
@@ -100,7 +102,8 @@ class Pen {
   /**
    * Queues a label. Options: `rank` is its priority, `fill` is a background color, `inside` is the
    * right edge that it must not cross, and `offsets` lists candidate positions relative to (x, y)
-   * in order of preference. An `optional` label is dropped if it would be cut off.
+   * in order of preference. An `optional` label is dropped if it would be cut off, and one
+   * with `keep` is moved into view.
    */
   label(text, x, y, options = {}) {
     this.labels.push({ text, x, y, rank: 0, color: this.ink.ink, size: 11, ...options });
@@ -119,6 +122,7 @@ class Pen {
       if (!box) continue;
       taken.push(box);
       this.placed.push(label.text);
+      if (box[2] > this.right + 12) this.cutOff.push(label.text);
       this.drawLabel({ ...label, y: (box[1] + box[3]) / 2 }, box[0] + 2, width);
     }
     this.last.forEach((draw) => draw());
@@ -129,13 +133,15 @@ class Pen {
    */
   boxesOf({ x, y, size, keep, optional, inside = Infinity, offsets }, width) {
     const boxAt = (x, y) => [x - 2, y - size * 0.7, x + width + 2, y + size * 0.7];
+    const nearestInView = Math.max(this.left, Math.min(x, this.right - width));
     if (offsets) {
       // A negative side, which defaults to the horizontal offset, right-aligns the label.
       const boxes = offsets.map(([right, down, side = right]) => boxAt(x + right - (side < 0 ? width : 0), y + down));
       const isWhole = ([left, , right]) => left >= this.left && right <= this.right + 4;
+      if (keep) return [...boxes.filter(isWhole), ...offsets.map(([, down]) => boxAt(nearestInView, y + down))];
       return optional || boxes.some(isWhole) ? boxes.filter(isWhole) : boxes;
     }
-    if (keep) x = Math.max(this.left, Math.min(x, this.right - width));
+    if (keep) x = nearestInView;
     return x + width > inside ? [] : [boxAt(x, y)];
   }
 

@@ -190,12 +190,16 @@ function readFaults(events) {
     }
   });
   const all = [...faults.values()];
-  const crashes = new Set(events.filter(({ k }) => k === 'node.crash').map(({ fault }) => fault));
+  const crashes = positionsWhere(events, ({ k }) => k === 'node.crash');
   for (const fault of all) {
+    // If the fault has caused several crashes, one that has lost data is the most telling.
+    const own = crashes.filter((pos) => events[pos].fault === fault.id);
+    fault.crash = own.find((pos) => events[pos].torn) ?? own.find((pos) => lossOf(events[pos])) ?? own[0] ?? -1;
+
     // A crash can wait for a disk operation or a message that never comes. Any other one, such as a
     // graceful stop, takes effect at once.
     const isArmed = fault.kind === 'crash' && Boolean(events[fault.begin].settings?.some(([name]) => name === 'crash'));
-    fault.isUnused = isArmed && !crashes.has(fault.id);
+    fault.isUnused = isArmed && fault.crash < 0;
     fault.last = fault.end >= 0 ? fault.end : events.length - 1;
     fault.lasts = fault.end < 0 || events[fault.end].t > events[fault.begin].t;
   }

@@ -51,9 +51,11 @@ function drawTimeline(page) {
   drawNames(pen);
   pen.drawLabels();
 
-  // This copy of the time axis stays in place while the lanes scroll.
+  // This copy of the time axis stays in place while the lanes scroll. It takes over the label of the violation.
   const pinned = new Pen(find('#ticks'), page, AXIS_HEIGHT);
   drawAxis(pinned);
+  const hidesViolation = run.about.violation && stage.scrollTop + AXIS_HEIGHT > top - 14;
+  if (hidesViolation) drawMoment(pinned, AXIS_HEIGHT / 2);
   pinned.drawLabels();
 }
 

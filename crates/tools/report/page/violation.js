@@ -3,8 +3,7 @@
 
 function drawViolation(pen, nodes, top) {
   const { axis, ink } = pen;
-  const { violation } = axis.run.about;
-  if (!violation) return;
+  if (!axis.run.about.violation) return;
   const marks = axis.run.steps.map((step) => markOf(pen, step, nodes)).filter(Boolean);
   placeNumbers(pen, marks);
   // The links would be hard to tell from the line that joins the linearization points.
@@ -16,6 +15,17 @@ function drawViolation(pen, nodes, top) {
     else pen.line(ink.bad, 1.5, [2, 3], from, [next.from, next.y]);
   }
   marks.forEach((mark) => drawMark(pen, mark));
+  drawMoment(pen, top);
+}
+
+/**
+ * Draws a line at the time of the violation, below a label at the height `top`.
+ * @param {Pen} pen
+ * @param {number} top
+ */
+function drawMoment(pen, top) {
+  const { axis, ink } = pen;
+  const { violation } = axis.run.about;
   const x = pen.x(axis.ofTime(violation.at));
   if (x < pen.left || x > pen.right) return;
   pen.line(ink.bad, 1.5, [], [x, top + 10], [x, pen.height - 4]);
@@ -82,8 +92,10 @@ function drawMark(pen, { step, from, to, x, y, isOpen }) {
   }
   drawNumber(pen, number, operation ? x - 5 : x, operation ? y - 13 : y);
   const offsets = operation ? [[8, -18], [-18, -18], [0, 18], [-12, 18]]
-    : [[8, 19], [-8, 19], [8, -19], [-8, -19], [8, 33], [-8, 33]];
-  pen.label(truncate(text, step === axis.run.steps.at(-1) ? 110 : 64), x, y, { color: ink.bad, bold: true, size: 12, rank: 140 - number / 100, offsets });
+    : [[13, 19], [-13, 19], [13, -19], [-13, -19], [13, 33], [-13, 33]];
+  const isDecisive = step === pen.page.decisiveStep;
+  const rank = isDecisive ? 141 : 140 - number / 100;
+  pen.label(truncate(text, isDecisive ? 100 : 64), x, y, { color: ink.bad, bold: true, size: 12, rank, offsets, keep: true });
 }
 
 /** Draws a number in a circle, and keeps the labels away from it. */

@@ -7,7 +7,7 @@ import { it } from 'node:test';
 import {
   addressOf, drag, pointIn, press, reportOfRun, screenOf, search, selectRange, settle, textOf, waitForReport, withReport, withTab,
 } from './harness.js';
-import { ETCD, edited, history, library, logged, server } from './inputs.js';
+import { ETCD, edited, history, library, logged, powerFailure, server } from './inputs.js';
 
 const NEEDS_TORN_WRITE = { skip: !ETCD?.includes('Version: 3.4.23') && 'needs etcd 3.4.23' };
 
@@ -16,7 +16,7 @@ const selected = (tab) => tab.evaluate(() => squall.selected);
 const span = (tab) => tab.evaluate(() => squall.viewport.to - squall.viewport.from);
 
 /** Returns true if an element lies within the visible part of a pane. */
-function isInPane(tab, selector, pane) {
+export function isInPane(tab, selector, pane) {
   return tab.$eval(selector, (found, pane) => {
     const [inner, outer] = [found, document.querySelector(pane)].map((one) => one.getBoundingClientRect());
     return inner.height > 0 && inner.top >= outer.top - 1 && inner.bottom <= outer.bottom + 1;
@@ -60,8 +60,21 @@ export function testAddress() {
     assert.match(await textOf(tab, '#help'), /address .* share/s);
   }));
 
+  it('link shows the same lanes', async () => {
+    const lanes = (tab) => tab.evaluate(() => squall.lanesInView);
+    const [address, shown] = await withReport(history(), async (tab) => {
+      const opening = await lanes(tab);
+      await tab.click('#steps li');
+      await tab.$eval('#stage', (stage) => (stage.scrollTop = stage.scrollHeight));
+      await settle(tab);
+      assert.notDeepEqual(await lanes(tab), opening);
+      return [await addressOf(tab), await lanes(tab)];
+    });
+    await withReport(address, async (tab) => assert.deepEqual(await lanes(tab), shown));
+  });
+
   it('invalid link still shows the report', () =>
-    withReport(`file://${library()}#view=x&sel=x&log=-1&causes=1e99&range=x&q=%22&key=x`, async (tab) => {
+    withReport(`file://${library()}#view=x&sel=x&log=-1&causes=1e99&range=x&lanes=x&q=%22&key=x`, async (tab) => {
       assert.equal(await textOf(tab, '#problem'), 'unterminated quote');
       assert.ok(await span(tab) > 0);
     }));
@@ -161,7 +174,7 @@ export function testInput() {
 
     await tab.focus('#recipe summary');
     await press(tab, 'Tab', 'Enter');
-    assert.match(await textOf(tab, '#selected'), /fault\.start/);
+    assert.match(await textOf(tab, '#selected'), /fault\.start|node\.crash/);
   }));
 
   it('zoom keeps the selection in view', () => withReport(library(), async (tab) => {
@@ -186,6 +199,24 @@ export function testInput() {
     assert.ok(!(await lanes()).includes('c19'));
     await tab.click('#steps li:last-child');
     assert.ok((await lanes()).includes('c19'));
+  }));
+
+  it('tooltip of the lowest lane is whole', () => withReport(library(), async (tab) => {
+    const point = await tab.evaluate(() => {
+      const stage = document.querySelector('#stage');
+      stage.scrollTop = stage.scrollHeight;
+      const { x, bottom } = stage.getBoundingClientRect();
+      return [x + squall.xOf(squall.cursor.seq), bottom - 12];
+    });
+    await tab.mouse.move(...point);
+    assert.ok(await isInPane(tab, '#tip', '#stage'));
+  }));
+
+  it('fault leads to its crash, and to the writes that were lost', () => withReport(powerFailure(), async (tab) => {
+    await tab.$eval('#faults tbody tr', (row) => row.click());
+    assert.equal(await tab.evaluate(() => squall.cursor.k), 'node.crash');
+    assert.equal(await textOf(tab, '#selected dt'), 'unsynced');
+    assert.match(await textOf(tab, '#state'), /down/);
   }));
 
   it('release over the timeline after a press elsewhere does nothing', () => withReport(library(), async (tab) => {
@@ -216,6 +247,16 @@ export function testInput() {
     const command = await textOf(tab, '#reproduce');
     assert.deepEqual(await copyWith(false), ['Press Ctrl+C', command]);
     assert.deepEqual(await copyWith(true), ['Copied', command]);
+
+    // The other button is at the top of its text, and takes over the clipboard.
+    await tab.$eval('#recipe', (recipe) => {
+      recipe.open = true;
+      recipe.scrollIntoView();
+    });
+    assert.ok(await isInPane(tab, '#recipe button', '#story'));
+    await tab.click('#recipe button');
+    await settle(tab);
+    assert.deepEqual([await textOf(tab, '#copy'), await textOf(tab, '#recipe button')], ['Copy', 'Copied']);
   }));
 }
 

@@ -15,6 +15,7 @@ const selectedKinds = new Set();
 export async function useEveryControl(tab) {
   const opening = await screenOf(tab);
   await checkEvidenceIsInView(tab);
+  await checkOpensOnItsViolation(tab);
 
   await useMouse(tab);
 
@@ -40,6 +41,12 @@ async function checkEvidenceIsInView(tab) {
   }));
   assert.deepEqual(clients.filter((client) => !inView.includes(client)), []);
   assert.ok(Math.abs(axisOffset) < 1, `the axis is ${axisOffset} pixels from the top of the lanes`);
+}
+
+/** Checks that the page doesn't open on the report of a violation other than the one in its header. */
+async function checkOpensOnItsViolation(tab) {
+  const [cursor, signature] = await tab.evaluate(() => [squall.cursor, document.querySelector('#signature').textContent]);
+  if (cursor?.k === 'check.violation') assert.equal(cursor.sig, signature);
 }
 
 async function useMouse(tab) {

@@ -22,6 +22,17 @@ export function edited(name, edit) {
   return join(squallIn(name, ['report trace.jsonl'], files), 'report.html');
 }
 
+/** Returns the report of a run whose only fault cuts the power of a node between a write and its sync. */
+export function powerFailure() {
+  const scenario = `about = 'One power failure.'
+cluster.nodes = 3
+limits.duration = '500ms'
+[[fault]]
+crash = { at = '300ms', for = '100ms', node = 'n1', how = 'power', effect = 1, of = 'sync', place = 'before' }
+`;
+  return reportOfRun('power-failure', 'crash.toml --seed 1', { 'crash.toml': scenario });
+}
+
 /** The output of `etcd --version`, or undefined if Squall can't run etcd here. */
 export const ETCD = process.platform === 'linux' && process.arch === 'x64' && findProgram('etcd')
   ? spawnSync('etcd', ['--version'], { encoding: 'utf8' }).stdout : undefined;

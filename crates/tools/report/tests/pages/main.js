@@ -9,12 +9,14 @@ import { after, before, describe, it } from 'node:test';
 import { testAddress, testContents, testInput, testSearch } from './behavior.js';
 import { IS_FIREFOX, IS_SAMPLE, functions, startBrowser, stopBrowser } from './harness.js';
 import { ETCD } from './inputs.js';
+import { testOpening } from './opening.js';
 import { testEveryReport } from './reports.js';
 
 describe('report', () => {
   before(startBrowser);
   after(stopBrowser);
 
+  testOpening();
   testAddress();
   testSearch();
   testInput();

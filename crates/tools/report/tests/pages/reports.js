@@ -6,7 +6,7 @@ import { it } from 'node:test';
 
 import { useEveryControl } from './controls.js';
 import { IS_SAMPLE, readSource, reportOfHistory, reportOfRun, runSquall, squallIn, textOf, withReport, withTab } from './harness.js';
-import { ETCD, history, library, logged, server, sweep } from './inputs.js';
+import { ETCD, history, library, logged, powerFailure, server, sweep } from './inputs.js';
 
 /** The injected bugs whose reports CI opens, besides that of the sweep. */
 const SAMPLE = ['blocked-ready-loop'];
@@ -25,6 +25,10 @@ export function testEveryReport() {
   it('report of a library has no error', () => withReport(library(), useEveryControl));
   it('report of a history has no error', () => withReport(history(), useEveryControl));
   it('report of a server has no error', { skip: !ETCD && 'needs etcd' }, () => withReport(server(), useEveryControl));
+  it('report of a passing run has no error', NIGHTLY, () => withReport(powerFailure(), async (tab) => {
+    assert.match(await textOf(tab, '#word'), /PASS/);
+    await useEveryControl(tab);
+  }));
   it('report with log records has no error', NIGHTLY, () => withReport(logged(), useEveryControl));
 
   it('report of a linearizable history has no error', NIGHTLY, () => {
