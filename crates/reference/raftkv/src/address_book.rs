@@ -9,8 +9,9 @@
 //! Before a member is removed, its record is marked as leaving, so that its peers can tell it about
 //! the removal if it reconnects later.
 //!
-//! Each member also records its random disk ID once ([`disk_key`]). A node that returns with a
-//! different disk ID has lost its vote and log, and is rejected.
+//! A node that returns with a different disk ID has lost its vote and log, and is rejected. Disk
+//! IDs come from the members' [first starts](crate::first_start). Each member also records its own
+//! in the store ([`disk_key`]), for the nodes that have missed that start.
 
 use std::collections::BTreeMap;
 
@@ -84,7 +85,7 @@ struct KnownAddress {
 pub(crate) struct AddressBook {
     known: BTreeMap<NodeId, KnownAddress>,
     removed: NodeSet,
-    /// The disk ID that each member recorded in the store. A disk ID is a random number that
+    /// The disk ID of each member. A disk ID is a random number that
     /// identifies a data directory.
     disks: BTreeMap<NodeId, u64>,
     /// Client addresses, learned from peer handshakes.

@@ -51,8 +51,8 @@ pub(crate) struct ServeArgs {
     /// ID of this node: its 1-based position in --cluster (at most 63)
     #[arg(long, default_value_t = 1, value_name = "N")]
     pub(crate) id: u64,
-    /// Peer URLs of the initial members, in ID order; with --join, include this node's URL too. All initial
-    /// members must be bootstrapped with the same list
+    /// Peer URLs of the initial members, in ID order; with --join, include this node's URL too. A new
+    /// cluster forms once all of its initial members have been started with the same list
     #[arg(long, value_delimiter = ',', default_value = "http://127.0.0.1:9021")]
     #[arg(value_name = "URL,...", value_parser = Url::parse)]
     pub(crate) cluster: Vec<Url>,
@@ -65,8 +65,8 @@ pub(crate) struct ServeArgs {
     /// Initialize the data directory of a new member and exit
     #[arg(long)]
     pub(crate) bootstrap: bool,
-    /// Refuse to start on an empty data directory unless --bootstrap is given, so that members that
-    /// lost their disks cannot form a second cluster
+    /// Refuse to start on an empty data directory unless --bootstrap is given, so that no second
+    /// cluster forms even if every node in --cluster loses its disk
     #[arg(long)]
     pub(crate) require_bootstrap: bool,
     /// Make this node the only member and exit. Use this only if a majority is permanently lost:

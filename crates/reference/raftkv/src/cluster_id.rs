@@ -1,38 +1,27 @@
-//! The ID that binds a data directory to one cluster.
+//! The IDs that bind a data directory to one cluster.
 
 use std::fmt;
 use std::num::NonZeroU64;
 
 use ring::digest::{SHA256, digest};
-use squall_system::Random;
+use squall_system::{NodeId, Random};
 
 use crate::random::OsRandom;
-use crate::url::Url;
 
 /// Identifies a cluster, so that logs of different origins are never mixed.
 ///
 /// Raft assumes that two entries with the same index and term are identical. That is false for
 /// nodes that were bootstrapped separately, so peers compare their ids in the handshake. A data
-/// directory gets its id in one of these ways:
+/// directory gets its id in one of these ways, and then keeps it:
 ///
-/// * An initial member derives it from its flags ([`ClusterId::from_initial_members`]), as in etcd.
-///   All initial members thus agree without communicating. Later changes to the flags don't matter.
+/// * A founder derives it from the disks of all founders ([`Founders::cluster_id`]).
 /// * A node started with `--join` adopts the id of the first member that connects to it.
 /// * `--force-new-cluster` picks a random id, because from then on its log can conflict with the
 ///   logs of the former members.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, serde::Serialize, serde::Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 pub(crate) struct ClusterId(NonZeroU64);
 
 impl ClusterId {
-    /// Derives the cluster ID from the cluster name and the peer URLs of the initial members.
-    pub(crate) fn from_initial_members(name: &str, urls: &[Url]) -> Self {
-        let text = urls.iter().fold(name.to_owned(), |text, url| format!("{text} {url}"));
-        let hash = digest(&SHA256, text.as_bytes());
-        Self::nonzero(u64::from_be_bytes(
-            *hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes"),
-        ))
-    }
-
     /// Generates a random cluster ID.
     pub(crate) fn random() -> Self {
         Self::nonzero(OsRandom.next_u64())
@@ -54,17 +43,37 @@ impl fmt::Display for ClusterId {
     }
 }
 
+/// The disk IDs of a cluster's initial members, starting with node 1.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
+pub(crate) struct Founders(pub(crate) Vec<u64>);
+
+impl Founders {
+    /// Derives the ID of the cluster that these disks found.
+    pub(crate) fn cluster_id(&self) -> ClusterId {
+        let bytes: Vec<u8> = self.0.iter().flat_map(|disk| disk.to_be_bytes()).collect();
+        let hash = digest(&SHA256, &bytes);
+        let bits = hash.as_ref().first_chunk().expect("SHA-256 has 32 bytes");
+        ClusterId::nonzero(u64::from_be_bytes(*bits))
+    }
+
+    /// Returns the number of founders.
+    pub(crate) fn count(&self) -> u64 {
+        self.0.len() as u64
+    }
+
+    /// Returns each founder's node ID and disk ID.
+    pub(crate) fn disks(&self) -> impl Iterator<Item = (NodeId, u64)> {
+        (1..).zip(self.0.iter().copied())
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// Initial members may run different versions, so the derivation must never change.
+    /// Founders may run different versions, so the derivation must never change.
     #[test]
     fn derived_id_is_stable() {
-        let url = Url::parse("http://127.0.0.1:9021").unwrap();
-        assert_eq!(
-            ClusterId::from_initial_members("raftkv", &[url]).to_string(),
-            "bfff5945d4c562ce"
-        );
+        assert_eq!(Founders(vec![1, 2, 3]).cluster_id().to_string(), "ca73761ddabfffcb");
     }
 }

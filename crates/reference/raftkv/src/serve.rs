@@ -1,5 +1,6 @@
 //! Startup and shutdown of a server process.
 
+use std::pin::{Pin, pin};
 use std::process::ExitCode;
 use std::sync::Arc;
 use std::sync::mpsc::{Receiver, sync_channel};
@@ -10,11 +11,12 @@ use squall_system::{Halt, HaltReason};
 use tokio::net::TcpListener;
 use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Notify, oneshot, watch};
-use tokio::time::{sleep, timeout};
+use tokio::time::timeout;
 
 use crate::args::ServeArgs;
 use crate::disk::{DataDir, DirState};
 use crate::driver;
+use crate::first_start;
 use crate::http;
 use crate::peers::{PeerTls, accept, dial};
 use crate::service::Service;
@@ -68,7 +70,9 @@ fn try_serve(args: &ServeArgs, service: Service) -> Result<ExitCode, String> {
     check_bootstrap_flags(args, directory.meta().starts == 0)
         .map_err(|reason| format!("{}: {reason}", settings.data_dir.display()))?;
 
-    directory.propose_cluster_id((!args.join).then(|| settings.bootstrap_id()));
+    if args.force_new_cluster && directory.meta().cluster_id.is_none() {
+        return Err(format!("{}: {}", settings.data_dir.display(), driver::NOTHING_TO_FORCE));
+    }
     if args.bootstrap {
         directory.increment_start_count()?;
         slog::info!(log, "initialized the data directory; now start the node without --bootstrap");
@@ -83,8 +87,8 @@ fn try_serve(args: &ServeArgs, service: Service) -> Result<ExitCode, String> {
             (settings.client_address.ip().to_string(), settings.client_address.port());
         let clients = bind(client_address, "clients").await?;
         let (sender, mailbox) = sync_channel(MAILBOX_EVENTS);
-        let shared = Arc::new(SharedState::new(settings, directory.meta(), log, sender));
-        run(shared, tls, directory, mailbox, (peers, clients), args.stop_with_stdin).await
+        let shared = Arc::new(SharedState::new(settings, directory, log, sender));
+        run(shared, tls, mailbox, (peers, clients), args.stop_with_stdin).await
     });
 
     // Don't wait for the remaining tasks.
@@ -130,14 +134,6 @@ fn check_bootstrap_flags(args: &ServeArgs, is_new: bool) -> Result<(), &'static 
     }
 }
 
-/// Starts the peer transport. First waits for the driver to load the address book, which determines
-/// the nodes to reject.
-async fn start_peers(shared: Arc<SharedState>, tls: Option<PeerTls>, listener: TcpListener) {
-    shared.members_known.notified().await;
-    tokio::spawn(accept::listen(Arc::clone(&shared), tls.clone(), listener));
-    dial::maintain_links(shared, tls).await;
-}
-
 async fn bind((host, port): (String, u16), users: &str) -> Result<TcpListener, String> {
     let listener = TcpListener::bind((host.as_str(), port)).await;
     listener.map_err(|error| format!("cannot listen for {users} on {host}:{port}: {error}"))
@@ -146,63 +142,114 @@ async fn bind((host, port): (String, u16), users: &str) -> Result<TcpListener, S
 async fn run(
     shared: Arc<SharedState>,
     tls: Option<PeerTls>,
-    directory: DataDir,
     mailbox: Receiver<DriverEvent>,
     (peers, clients): (TcpListener, TcpListener),
     stop_with_stdin: bool,
 ) -> Result<ExitCode, String> {
-    let mut ended = start_node(&shared, directory, mailbox)?;
-
-    // A node that is forcing a new cluster must not hear from the former members.
-    if shared.settings.config.forced_members.is_empty() {
-        tokio::spawn(start_peers(Arc::clone(&shared), tls, peers));
-    }
-
     let (stop, stopped) = watch::channel(false);
     let serving = tokio::spawn(http::serve(Arc::clone(&shared), clients, stopped));
     let settings = &shared.settings;
     let scheme = settings.access.scheme();
     slog::info!(shared.log, "serving clients at {scheme}://{}", settings.client_address);
 
-    let asked = stop_requested(stop_with_stdin);
-    tokio::pin!(asked);
-    let code = tokio::select! {
-        end = &mut ended => exit_code(&shared, end),
-        reason = &mut asked => {
-            slog::info!(shared.log, "stopping: {reason}");
-            let (reply_to, resigned) = oneshot::channel();
-            shared.post(DriverEvent::Resign { reply_to });
-            // Stop even if the transfer does not complete.
-            let _ = timeout(RESIGN_TIMEOUT, resigned).await;
-            while !shared.post(DriverEvent::Stop) && !ended.is_terminated() {
-                sleep(Duration::from_millis(10)).await;
-            }
-            let code = exit_code(&shared, ended.await);
-            if settings.config.forced_members.is_empty() {
-                code
-            } else {
-                slog::crit!(shared.log, "--force-new-cluster was interrupted; run it again");
-                code.map(|_| ExitCode::from(HALTED))
-            }
-        }
-    };
+    let asked = pin!(stop_requested(stop_with_stdin));
+    let code = run_member(&shared, tls, mailbox, peers, asked).await;
 
     let _ = stop.send(true);
     let _ = serving.await;
     code
 }
 
+/// Completes the first start if necessary, and runs the node until it halts or is `asked` to stop.
+async fn run_member(
+    shared: &Arc<SharedState>,
+    tls: Option<PeerTls>,
+    mailbox: Receiver<DriverEvent>,
+    peers: TcpListener,
+    mut asked: Pin<&mut impl Future<Output = &'static str>>,
+) -> Result<ExitCode, String> {
+    let listen = accept::listen(Arc::clone(shared), tls.clone(), peers);
+
+    // A node with a log must load its address book before it meets any peer, because the book
+    // determines whom it rejects. A new node has no log, and needs its peers in order to start.
+    let mut listen_later = None;
+    if shared.cluster_id().is_some() {
+        listen_later = Some(listen);
+    } else {
+        // The disk ID must be durable before a peer hears of it.
+        if let Err(error) = shared.directory().increment_start_count() {
+            return Ok(halt_code(shared, driver::disk_failed(error)));
+        }
+
+        tokio::spawn(listen);
+        let started = tokio::select! {
+            started = first_start::run(shared, tls.as_ref()) => started,
+            reason = &mut asked => Err(Halt { reason: HaltReason::Stopped, detail: reason.into() }),
+        };
+        if let Err(halt) = started {
+            return Ok(halt_code(shared, halt));
+        }
+    }
+
+    let ended = start_node(shared, mailbox)?;
+
+    // A node that is forcing a new cluster must not hear from the former members.
+    if shared.settings.config.forced_members.is_empty() {
+        let shared = Arc::clone(shared);
+        tokio::spawn(async move {
+            shared.members_known.notified().await;
+            if let Some(listen) = listen_later {
+                tokio::spawn(listen);
+            }
+            dial::maintain_links(shared, tls).await;
+        });
+    }
+    wait_for_node(shared, ended, asked).await
+}
+
+/// Waits until the driver has `ended`, and stops it gracefully if the process is `asked` to stop.
+async fn wait_for_node(
+    shared: &SharedState,
+    mut ended: oneshot::Receiver<Result<Halt, String>>,
+    asked: impl Future<Output = &'static str>,
+) -> Result<ExitCode, String> {
+    let reason = tokio::select! {
+        end = &mut ended => return exit_code(shared, end),
+        reason = asked => reason,
+    };
+
+    slog::info!(shared.log, "stopping: {reason}");
+    let (reply_to, resigned) = oneshot::channel();
+    shared.post(DriverEvent::Resign { reply_to });
+    // Stop even if the transfer does not complete.
+    let _ = timeout(RESIGN_TIMEOUT, resigned).await;
+
+    // The mailbox may be full, or the driver may have halted in the meantime.
+    let end = loop {
+        shared.post(DriverEvent::Stop);
+        if let Ok(end) = timeout(Duration::from_millis(10), &mut ended).await {
+            break end;
+        }
+    };
+
+    let code = exit_code(shared, end);
+    if shared.settings.config.forced_members.is_empty() {
+        return code;
+    }
+    slog::crit!(shared.log, "--force-new-cluster was interrupted; run it again");
+    code.map(|_| ExitCode::from(HALTED))
+}
+
 /// Spawns the driver thread. The returned channel receives its result.
 fn start_node(
     shared: &Arc<SharedState>,
-    directory: DataDir,
     mailbox: Receiver<DriverEvent>,
 ) -> Result<oneshot::Receiver<Result<Halt, String>>, String> {
     let (sender, receiver) = oneshot::channel();
     let shared = Arc::clone(shared);
     std::thread::Builder::new()
         .name("node".into())
-        .spawn(move || drop(sender.send(driver::run(shared, directory, &mailbox))))
+        .spawn(move || drop(sender.send(driver::run(shared, &mailbox))))
         .map_err(|error| format!("cannot spawn the driver thread: {error}"))?;
     Ok(receiver)
 }
@@ -238,8 +285,12 @@ type DriverResult = Result<Result<Halt, String>, oneshot::error::RecvError>;
 fn exit_code(shared: &SharedState, end: DriverResult) -> Result<ExitCode, String> {
     // The panic hook has already printed the message.
     let Ok(end) = end else { return Ok(ExitCode::from(PANICKED)) };
-    let Halt { reason, detail } = end?;
-    Ok(match reason {
+    Ok(halt_code(shared, end?))
+}
+
+/// Logs a halt and returns the process's exit code for it.
+fn halt_code(shared: &SharedState, Halt { reason, detail }: Halt) -> ExitCode {
+    match reason {
         HaltReason::Stopped => {
             slog::info!(shared.log, "stopped: {detail}");
             ExitCode::SUCCESS
@@ -263,5 +314,5 @@ fn exit_code(shared: &SharedState, end: DriverResult) -> Result<ExitCode, String
             slog::crit!(shared.log, "the node halted ({}): {detail}", reason.name());
             ExitCode::from(HALTED)
         }
-    })
+    }
 }

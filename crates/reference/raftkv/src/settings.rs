@@ -5,11 +5,10 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use squall_node::Config;
-use squall_system::{NodeId, NodeSet, StartMode};
+use squall_system::{NodeId, NodeSet};
 
 use crate::access::Credentials;
 use crate::args::{CompatMode, HEARTBEAT_TICKS, ServeArgs, cluster_name};
-use crate::cluster_id::ClusterId;
 use crate::credentials;
 
 use crate::service::Service;
@@ -23,7 +22,8 @@ pub(crate) struct ServerSettings {
     /// The peer URLs from `--cluster`, starting with node 1.
     pub(crate) cluster: Vec<Url>,
     pub(crate) cluster_name: String,
-    pub(crate) start: StartMode,
+    /// Whether `--join` was given.
+    pub(crate) is_joining: bool,
     pub(crate) data_dir: PathBuf,
     /// The address on which the client API listens.
     pub(crate) client_address: SocketAddr,
@@ -86,20 +86,13 @@ impl ServerSettings {
             None => (local_peer.host.clone(), local_peer.port),
         };
 
-        let voters = NodeSet::first_n(cluster.len() as u64);
-        let start = if args.join {
-            StartMode::Join
-        } else {
-            StartMode::Bootstrap { voters, learners: NodeSet::EMPTY }
-        };
-
         let name = args.cluster_name.as_deref().or(service.custom).unwrap_or("raftkv");
         let data_dir = args.data_dir.clone();
         let settings = ServerSettings {
             id: args.id,
             service,
             cluster_name: cluster_name(name)?,
-            start,
+            is_joining: args.join,
             data_dir: data_dir.unwrap_or_else(|| format!("raftexample-{}", args.id).into()),
             client_address,
             client_url,
@@ -123,11 +116,6 @@ impl ServerSettings {
             credentials::check_private("--tls-key", path)?;
         }
         Ok(settings)
-    }
-
-    /// Returns the ID of the cluster that the initial members would bootstrap with these flags.
-    pub(crate) fn bootstrap_id(&self) -> ClusterId {
-        ClusterId::from_initial_members(&self.cluster_name, &self.cluster)
     }
 
     /// Returns this node's peer URL.
@@ -263,10 +251,7 @@ mod tests {
         assert_eq!(settings.own_url().port, 22379);
         assert_eq!(settings.client_url, "http://127.0.0.1:22380");
         assert_eq!(settings.data_dir, PathBuf::from("raftexample-2"));
-        let StartMode::Bootstrap { voters, .. } = settings.start else {
-            panic!("expected an initial member")
-        };
-        assert_eq!(voters, NodeSet::first_n(3));
+        assert!(!settings.is_joining);
     }
 
     #[test]

@@ -9,13 +9,15 @@ use std::sync::{Arc, Mutex, MutexGuard, OnceLock, PoisonError};
 use std::time::Instant;
 
 use squall_system::{
-    AdminRequest, DiskFailure, Key, NodeId, RaftStatus, Reply, Request, System, Value,
+    AdminRequest, DiskFailure, Halt, HaltReason, Key, NodeId, NodeSet, RaftStatus, Reply, Request,
+    System, Value,
 };
 use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch};
 
 use crate::address_book::AddressBook;
-use crate::cluster_id::ClusterId;
-use crate::disk::DirMetadata;
+use crate::cluster_id::{ClusterId, Founders};
+use crate::disk::{DataDir, DirState};
+use crate::first_start::{Invitation, Obstacle, Report};
 use crate::log::LogRateLimiter;
 use crate::settings::ServerSettings;
 use crate::wire::{PeerFrame, RaftMessage};
@@ -65,6 +67,24 @@ pub(crate) enum ExpulsionReason {
     LostDisk,
 }
 
+impl ExpulsionReason {
+    /// Returns the reason to halt after the peers `by` have reported this expulsion.
+    pub(crate) fn halt(self, by: NodeSet) -> Halt {
+        match self {
+            ExpulsionReason::Removed => {
+                Halt { reason: HaltReason::Removed, detail: format!("reported by {by}") }
+            }
+            ExpulsionReason::LostDisk => Halt {
+                reason: HaltReason::Inconsistent,
+                detail: format!(
+                    "this node has lost its vote and log: {by} recorded a different disk id for \
+                     it; remove it from the cluster and add it under a new id"
+                ),
+            },
+        }
+    }
+}
+
 /// The maximum number of events in the main loop's input queue. When the queue is full, peer
 /// messages are dropped and client requests are rejected.
 pub(crate) const MAILBOX_EVENTS: usize = 16_384;
@@ -93,8 +113,11 @@ pub(crate) struct SharedState {
     pub(crate) settings: ServerSettings,
     /// The random ID of this node's data directory.
     pub(crate) disk: u64,
-    /// This node's cluster ID. A joining node has none until a member connects to it.
-    pub(crate) cluster_id: OnceLock<ClusterId>,
+    directory: Mutex<DataDir>,
+    /// The cluster that this node will join, once a member has connected to it.
+    pub(crate) invitation: OnceLock<Invitation>,
+    /// The reason why Raft isn't running yet, or `None` once the first start is complete.
+    obstacle: Mutex<Option<Obstacle>>,
     /// The number of times that the log has been synced.
     pub(crate) log_syncs: Arc<AtomicU64>,
     pub(crate) log: slog::Logger,
@@ -119,15 +142,22 @@ pub(crate) struct SharedState {
 impl SharedState {
     pub(crate) fn new(
         settings: ServerSettings,
-        meta: &DirMetadata,
+        directory: DataDir,
         log: slog::Logger,
         mailbox: SyncSender<DriverEvent>,
     ) -> Self {
-        let book = AddressBook::new(&settings.cluster);
+        let meta = directory.meta();
+        let mut book = AddressBook::new(&settings.cluster);
+        for (id, disk) in meta.known_disks() {
+            book.record_disk(id, disk);
+        }
+
         SharedState {
             settings,
             disk: meta.disk,
-            cluster_id: meta.cluster_id.map(OnceLock::from).unwrap_or_default(),
+            obstacle: Mutex::new(meta.cluster_id.is_none().then_some(Obstacle::Starting)),
+            directory: Mutex::new(directory),
+            invitation: OnceLock::new(),
             log_syncs: Arc::default(),
             log,
             rejection_log_limit: LogRateLimiter::default(),
@@ -141,6 +171,72 @@ impl SharedState {
             book_version: watch::Sender::new(0),
             outboxes: Mutex::default(),
         }
+    }
+
+    /// Locks the data directory's metadata.
+    pub(crate) fn directory(&self) -> MutexGuard<'_, DataDir> {
+        lock(&self.directory)
+    }
+
+    /// Returns this node's cluster ID, or `None` during its first start.
+    pub(crate) fn cluster_id(&self) -> Option<ClusterId> {
+        self.directory().meta().cluster_id
+    }
+
+    /// Describes this node's data directory to a peer.
+    pub(crate) fn report(&self) -> Report {
+        let meta = self.directory().meta().clone();
+        let founder_count = match &meta.founders {
+            _ if self.settings.is_joining => 0,
+            Some(founders) => founders.count(),
+            None => self.settings.cluster.len() as u64,
+        };
+        Report {
+            disk: meta.disk,
+            cluster_id: meta.cluster_id,
+            founders: meta.founders,
+            founder_count,
+            membership: Some(self.raft_status().into()),
+        }
+    }
+
+    /// Completes the first start: durably binds the directory to a cluster, and from then on rejects
+    /// any other disk in a founder's place.
+    pub(crate) fn enter_cluster(
+        &self,
+        cluster_id: ClusterId,
+        founders: Option<Founders>,
+    ) -> Result<(), String> {
+        for (id, disk) in founders.iter().flat_map(Founders::disks) {
+            self.update_address_book(|book| book.record_disk(id, disk));
+        }
+        self.directory().enter_cluster(cluster_id, founders)
+    }
+
+    /// Durably records the disk of a joining node, unless a disk is already known for it.
+    pub(crate) fn register_disk(&self, id: NodeId, disk: u64) -> Result<(), String> {
+        if self.address_book(|book| book.disk_id(id)).is_none() {
+            self.directory().register_disk(id, disk)?;
+            self.update_address_book(|book| book.record_disk(id, disk));
+        }
+        Ok(())
+    }
+
+    /// Marks the data directory as unusable. The caller halts even if that fails.
+    pub(crate) fn mark_unusable(&self, reason: DirState) {
+        if let Err(error) = self.directory().mark_unusable(reason) {
+            slog::error!(self.log, "{error}");
+        }
+    }
+
+    /// Returns the reason why Raft isn't running yet, or `None` once the first start is complete.
+    pub(crate) fn obstacle(&self) -> Option<Obstacle> {
+        *lock(&self.obstacle)
+    }
+
+    /// Sets the reason why Raft isn't running yet, and returns the previous one.
+    pub(crate) fn replace_obstacle(&self, obstacle: Option<Obstacle>) -> Option<Obstacle> {
+        std::mem::replace(&mut lock(&self.obstacle), obstacle)
     }
 
     /// Queues an event for the driver. Returns false if the mailbox is full or the driver has

@@ -15,9 +15,10 @@
 //! * A directory that lost its log is not mistaken for a new one. `has_been_active` is made durable
 //!   before the node sends its first message or reply, and from then on an empty log is an error.
 //! * If the whole directory is lost, its replacement gets a different random disk id, which the
-//!   other members detect (see [`crate::address_book`]). The node records their verdict, so that
+//!   other members detect (see [`crate::first_start`]). The node records their verdict, so that
 //!   it stays down even if they are unreachable at its next start.
 
+use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, Permissions, TryLockError};
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
@@ -26,10 +27,10 @@ use std::path::{Path, PathBuf};
 use serde::{Deserialize, Serialize};
 use squall_system::{NodeId, Random};
 
-use crate::cluster_id::ClusterId;
+use crate::cluster_id::{ClusterId, Founders};
 use crate::random::OsRandom;
 
-/// The version of the metadata format.
+/// The version of the metadata format. An optional field can be added without changing it.
 const FORMAT: u64 = 5;
 /// The name of the temporary file that new metadata is written to before it is renamed into place.
 const TEMPORARY_FILE: &str = "raftkv.tmp";
@@ -49,8 +50,14 @@ pub(crate) struct DirMetadata {
     pub(crate) id: NodeId,
     /// The cluster name.
     pub(crate) cluster: String,
-    /// The cluster's ID, or `None` if this is a joining node that no member has contacted yet.
+    /// The cluster's ID, or `None` until the node's first start is complete.
     pub(crate) cluster_id: Option<ClusterId>,
+    /// The disks of the cluster's founders. A founder records them before it has a cluster ID. They
+    /// are unknown if the cluster's ID was derived from its flags, as in the first releases.
+    pub(crate) founders: Option<Founders>,
+    /// The disk ID with which each added member has asked this node to register it.
+    #[serde(default)]
+    pub(crate) registered_disks: BTreeMap<NodeId, u64>,
     /// A random ID for this directory, which lets peers detect that the directory has been
     /// replaced.
     pub(crate) disk: u64,
@@ -148,38 +155,48 @@ impl DataDir {
         &self.meta
     }
 
-    /// Sets the cluster ID derived from the command-line flags, which is `None` for `--join`.
+    /// Durably records the list of founders that this node will confirm to the others.
     ///
-    /// Does nothing if the ID is already fixed, which happens once the node has been active with
-    /// it. The change becomes durable with the next call to [`DataDir::increment_start_count`].
-    pub(crate) fn propose_cluster_id(&mut self, id: Option<ClusterId>) {
-        if self.meta.cluster_id.is_none() || !self.meta.has_been_active {
-            self.meta.cluster_id = id;
-        }
+    /// # Panics
+    ///
+    /// Panics if a list has already been recorded, since confirming two could found two clusters.
+    pub(crate) fn record_founders(&mut self, founders: Founders) -> Result<(), String> {
+        assert!(self.meta.founders.is_none(), "the founders have already been recorded");
+        self.update(|meta| meta.founders = Some(founders))
     }
 
-    /// Durably records the cluster ID that a joining node learned from an existing member, unless
-    /// an ID is already recorded.
-    pub(crate) fn record_adopted_id(&mut self, id: Option<ClusterId>) -> Result<(), String> {
-        if self.meta.cluster_id.is_some() {
-            return Ok(());
-        }
-        self.meta.cluster_id = id;
-        self.meta.write(&self.path)
+    /// Durably binds the directory to the cluster that it has founded or joined.
+    pub(crate) fn enter_cluster(
+        &mut self,
+        cluster_id: ClusterId,
+        founders: Option<Founders>,
+    ) -> Result<(), String> {
+        assert!(self.meta.cluster_id.is_none(), "the directory already belongs to a cluster");
+        self.update(|meta| {
+            meta.cluster_id = Some(cluster_id);
+            meta.founders = founders;
+        })
+    }
+
+    /// Durably records the disk ID of a node that is joining.
+    pub(crate) fn register_disk(&mut self, id: NodeId, disk: u64) -> Result<(), String> {
+        self.update(|meta| {
+            meta.registered_disks.insert(id, disk);
+        })
     }
 
     /// Durably gives the directory a new cluster ID, so that the former members can no longer
     /// connect to this node.
     pub(crate) fn start_new_cluster(&mut self) -> Result<(), String> {
-        self.meta.cluster_id = Some(ClusterId::random());
-        self.meta.state = DirState::Usable;
-        self.meta.write(&self.path)
+        self.update(|meta| {
+            meta.cluster_id = Some(ClusterId::random());
+            meta.state = DirState::Usable;
+        })
     }
 
     /// Durably increments the start counter.
     pub(crate) fn increment_start_count(&mut self) -> Result<(), String> {
-        self.meta.starts += 1;
-        self.meta.write(&self.path)
+        self.update(|meta| meta.starts += 1)
     }
 
     /// Durably records that the node is about to send messages or replies.
@@ -187,15 +204,23 @@ impl DataDir {
         if self.meta.has_been_active {
             return Ok(());
         }
-        self.meta.has_been_active = true;
-        self.meta.write(&self.path)
+        self.update(|meta| meta.has_been_active = true)
     }
 
     /// Durably marks the directory as unusable for the given reason, so that a node refuses to
     /// start on it.
     pub(crate) fn mark_unusable(&mut self, reason: DirState) -> Result<(), String> {
-        self.meta.state = reason;
-        self.meta.write(&self.path)
+        self.update(|meta| meta.state = reason)
+    }
+
+    /// Changes the metadata. The change only becomes visible once it is durable, so that a failed
+    /// write is never taken for a success.
+    fn update(&mut self, change: impl FnOnce(&mut DirMetadata)) -> Result<(), String> {
+        let mut meta = self.meta.clone();
+        change(&mut meta);
+        meta.write(&self.path)?;
+        self.meta = meta;
+        Ok(())
     }
 }
 
@@ -223,6 +248,12 @@ fn sync_parent(path: &Path) -> std::io::Result<()> {
 }
 
 impl DirMetadata {
+    /// Returns the node ID and disk ID of every founder and every registered member.
+    pub(crate) fn known_disks(&self) -> impl Iterator<Item = (NodeId, u64)> {
+        let founders = self.founders.iter().flat_map(Founders::disks);
+        founders.chain(self.registered_disks.iter().map(|(&id, &disk)| (id, disk)))
+    }
+
     /// Reads the metadata of the directory at `path`, or returns `None` if it has none yet.
     ///
     /// # Errors
@@ -276,6 +307,8 @@ mod tests {
             id: 3,
             cluster: "a b".into(),
             cluster_id: Some(ClusterId::random()),
+            founders: Some(Founders(vec![u64::MAX, 4, 5])),
+            registered_disks: BTreeMap::from([(4, 6)]),
             disk: 5,
             starts: 7,
             has_been_active: true,

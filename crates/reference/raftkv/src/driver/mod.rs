@@ -29,16 +29,17 @@ use std::time::{Duration, Instant};
 use squall_node::RaftNode;
 use squall_node::store::Effects;
 use squall_system::{
-    AdminRequest, BootContext, DiskError, DiskFailure, Effect, Halt, HaltReason, Input, Nanos,
-    NodeId, NodeSet, Op, Output, RaftEvent, ReadMode, Refusal, Reply, Request, RequestId, Response,
-    Role, System,
+    AdminRequest, BootContext, DiskFailure, Effect, Halt, HaltReason, Input, Nanos, NodeId,
+    NodeSet, Op, Output, RaftEvent, ReadMode, Refusal, Reply, Request, RequestId, Response, Role,
+    StartMode, System,
 };
 use tokio::sync::oneshot;
 
 use crate::address_book;
 use crate::address_book::MemberRecord;
-use crate::disk::{DataDir, DirState, RealDisk};
+use crate::disk::{DirMetadata, DirState, RealDisk};
 use crate::random::OsRandom;
+use crate::settings::ServerSettings;
 use crate::shared::{DriverEvent, ExpulsionReason, SharedState, StoreScan};
 use crate::wire::{PeerFrame, RaftMessage};
 use background::BackgroundWorker;
@@ -51,10 +52,13 @@ const MAX_BATCH_EVENTS: usize = 2_048;
 /// The maximum interval between refreshes of the address book.
 const MAX_REFRESH_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The reason for refusing `--force-new-cluster` on a node that has never stored an entry.
+pub(crate) const NOTHING_TO_FORCE: &str =
+    "the log is empty; --force-new-cluster needs the data of a surviving member";
+
 /// A node together with the resources needed to execute its effects.
 struct Driver {
     shared: Arc<SharedState>,
-    directory: DataDir,
     disk: Rc<RealDisk>,
     background: BackgroundWorker,
     effects: Effects,
@@ -88,15 +92,14 @@ struct Driver {
 /// log.
 pub(crate) fn run(
     shared: Arc<SharedState>,
-    directory: DataDir,
     mailbox: &Receiver<DriverEvent>,
 ) -> Result<Halt, String> {
-    let meta = directory.meta();
+    let meta = shared.directory().meta().clone();
     let boot = BootContext {
         id: meta.id,
         incarnation: meta.starts,
         now: 0,
-        start: shared.settings.start,
+        start: start_mode(&shared.settings, &meta),
         has_prior_state: meta.has_been_active,
         random: Box::new(OsRandom),
     };
@@ -111,10 +114,7 @@ pub(crate) fn run(
 
     let is_forced = !shared.settings.config.forced_members.is_empty();
     if is_forced && node.raft_status().last_index == 0 {
-        return Err(format!(
-            "{}: the log is empty; --force-new-cluster needs the data of a surviving member",
-            root.display()
-        ));
+        return Err(format!("{}: {NOTHING_TO_FORCE}", root.display()));
     }
 
     let start = Instant::now();
@@ -122,7 +122,6 @@ pub(crate) fn run(
     let driver = Driver {
         shared,
         background,
-        directory,
         disk,
         effects,
         event_file: EventFile::open()?,
@@ -141,28 +140,43 @@ pub(crate) fn run(
     Ok(driver.run(mailbox))
 }
 
-fn disk_failed(detail: String) -> Halt {
+/// Returns the membership with which a node begins if its log is empty.
+///
+/// The recorded founders take precedence over the flags, which may have been edited since.
+fn start_mode(settings: &ServerSettings, meta: &DirMetadata) -> StartMode {
+    let voters = match &meta.founders {
+        Some(founders) => NodeSet::first_n(founders.count()),
+        None if settings.is_joining => NodeSet::EMPTY,
+        None => NodeSet::first_n(settings.cluster.len() as u64),
+    };
+
+    if voters.contains(meta.id) {
+        StartMode::Bootstrap { voters, learners: NodeSet::EMPTY }
+    } else {
+        StartMode::Join
+    }
+}
+
+/// Returns the reason to halt after a failed write of the metadata.
+pub(crate) fn disk_failed(detail: String) -> Halt {
     Halt { reason: HaltReason::DiskFailed, detail }
 }
 
 impl Driver {
     /// Executes the file effects produced by recovery, and records this start in the metadata file.
     ///
-    /// The effects normally run first, because they delete temporary and obsolete snapshot files.
-    /// If the disk is full, that may be the only way to make room for the metadata. For a new
-    /// directory the order is reversed, because its metadata must exist before its log does.
+    /// The effects run first, because they delete temporary and obsolete snapshot files. If the disk
+    /// is full, that may be the only way to make room for the metadata.
     fn recover(&mut self) -> Result<(), Halt> {
-        if self.directory.meta().starts > 0
-            && let Some(halt) = self.perform()
-        {
+        if let Some(halt) = self.perform() {
             return Err(halt);
         }
 
         if !self.shared.settings.config.forced_members.is_empty() {
             // This precedes the first forced entry, so that even an interrupted attempt cannot rejoin.
-            self.directory.start_new_cluster().map_err(disk_failed)?;
+            self.shared.directory().start_new_cluster().map_err(disk_failed)?;
         }
-        self.directory.increment_start_count().map_err(disk_failed)
+        self.shared.directory().increment_start_count().map_err(disk_failed)
     }
 
     fn run(mut self, mailbox: &Receiver<DriverEvent>) -> Halt {
@@ -252,11 +266,6 @@ impl Driver {
         let input = match event {
             DriverEvent::Message { from, message, capacity } => {
                 drop(capacity);
-                // A joining node must be bound to its cluster before it stores any of its entries.
-                let adopted = self.shared.cluster_id.get().copied();
-                if let Err(error) = self.directory.record_adopted_id(adopted) {
-                    self.halt = Some(disk_failed(error));
-                }
                 if self.halt.is_some() {
                     return;
                 }
@@ -310,22 +319,23 @@ impl Driver {
     /// Executes the node's pending effects. Returns the reason if the node halts.
     fn perform(&mut self) -> Option<Halt> {
         while let Some(effect) = self.effects.pop() {
+            if matches!(effect, Effect::Send { .. } | Effect::Reply { .. })
+                && let Err(error) = self.shared.directory().mark_active()
+            {
+                return Some(disk_failed(error));
+            }
+
             match effect {
                 Effect::RaftEvent(raft_event) => self.observe(raft_event),
                 Effect::StorageCall { .. } => {}
                 Effect::Send { to, message, report } => {
-                    if self.ensure_marked_active()
-                        && !self.shared.send(to, PeerFrame::Message { message, report })
+                    if !self.shared.send(to, PeerFrame::Message { message, report })
                         && let Some(token) = report
                     {
                         self.inputs.push_back(Input::Delivery { to, token, delivered: false });
                     }
                 }
-                Effect::Reply { request, reply } => {
-                    if self.ensure_marked_active() {
-                        self.reply(request, reply);
-                    }
-                }
+                Effect::Reply { request, reply } => self.reply(request, reply),
                 Effect::SetTimer { timer, after, periodic } => {
                     self.timers.set(Instant::now(), timer, after, periodic);
                 }
@@ -333,7 +343,7 @@ impl Driver {
                 Effect::Submit { token, effects } => self.background.submit(token, effects),
                 Effect::Halt(halt) => {
                     if halt.reason == HaltReason::Inconsistent && self.node.has_lost_entries() {
-                        self.mark_unusable(DirState::Wiped);
+                        self.shared.mark_unusable(DirState::Wiped);
                     }
                     self.shared.set_raft_status(self.node.raft_status());
                     return Some(halt);
@@ -353,26 +363,13 @@ impl Driver {
     }
 
     /// Discards the pending effects and reports `failure` to the node.
+    ///
+    /// The node hears of it before any other input, since it would otherwise go on as if the effect
+    /// had succeeded.
     fn fail(&mut self, mut failure: DiskFailure) {
         failure.dropped = self.effects.len();
         self.effects.clear();
-        self.inputs.push_front(Input::DiskFailed(failure));
-    }
-
-    /// Durably records that the node has been active. This must happen before it sends any message
-    /// or reply.
-    ///
-    /// On failure, reports a disk error to the node and returns false.
-    fn ensure_marked_active(&mut self) -> bool {
-        match self.directory.mark_active() {
-            Ok(()) => true,
-            Err(error) => {
-                slog::error!(self.shared.log, "{error}");
-                let path = "raftkv".into();
-                self.fail(DiskFailure { effect: "write", path, error: DiskError::Io, dropped: 0 });
-                false
-            }
-        }
+        self.deliver(Input::DiskFailed(failure));
     }
 
     fn reply(&mut self, request: u64, reply: Reply) {
@@ -573,23 +570,11 @@ impl Driver {
 
         let is_majority = !others.is_empty() && others.has_majority_in(self.expelled_by);
         if why == ExpulsionReason::LostDisk {
-            self.mark_unusable(DirState::Wiped);
+            self.shared.mark_unusable(DirState::Wiped);
         }
 
         if is_majority || why == ExpulsionReason::LostDisk {
-            let by = self.expelled_by;
-            let (reason, detail) = match why {
-                ExpulsionReason::Removed => (HaltReason::Removed, format!("reported by {by}")),
-                ExpulsionReason::LostDisk => (
-                    HaltReason::Inconsistent,
-                    format!(
-                        "this node has lost its vote and log: {by} recorded a different \
-                             disk id for it; remove it from the cluster and add it under a new \
-                             id"
-                    ),
-                ),
-            };
-            self.halt = Some(Halt { reason, detail });
+            self.halt = Some(why.halt(self.expelled_by));
         }
     }
 
@@ -662,13 +647,6 @@ impl Driver {
                 settings.data_dir.display()
             );
             self.halt = Some(Halt { reason: HaltReason::Inconsistent, detail });
-        }
-    }
-
-    /// Marks the data directory as unusable. The caller halts even if that fails.
-    fn mark_unusable(&mut self, reason: DirState) {
-        if let Err(error) = self.directory.mark_unusable(reason) {
-            slog::error!(self.shared.log, "{error}");
         }
     }
 }

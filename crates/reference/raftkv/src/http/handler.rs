@@ -201,6 +201,9 @@ async fn list(shared: &SharedState, prefix: Bytes) -> HttpResponse {
 /// Submits a request to the node and returns its reply, or an error response if there is none
 /// before the timeout.
 async fn submit(shared: &SharedState, request: Request) -> Result<Reply, Box<HttpResponse>> {
+    if let Some(obstacle) = shared.obstacle() {
+        return Err(Box::new(response::unavailable(shared, &obstacle.to_string())));
+    }
     let is_read = matches!(&request, Request::Op { op, .. } if op.is_read());
 
     let (sender, receiver) = oneshot::channel();
@@ -347,7 +350,7 @@ pub(super) fn status(shared: &SharedState) -> HttpResponse {
     let status = json!({
         "id": settings.id,
         "cluster": settings.cluster_name,
-        "cluster_id": shared.cluster_id.get().map(ToString::to_string),
+        "cluster_id": shared.cluster_id().map(|id| id.to_string()),
         "version": crate::VERSION,
         "role": view.role.name(),
         "term": view.term,
@@ -371,6 +374,9 @@ pub(super) fn members(shared: &SharedState) -> HttpResponse {
 
 /// Handles `GET /health`. A node is healthy if it knows a leader.
 pub(super) fn health(shared: &SharedState) -> HttpResponse {
+    if let Some(obstacle) = shared.obstacle() {
+        return response::unavailable(shared, &obstacle.to_string());
+    }
     if shared.raft_status().leader == 0 {
         return response::unavailable(shared, "no known leader");
     }

@@ -63,7 +63,8 @@ async fn serve(
     let address = from.map_or_else(|_| "an unknown address".to_owned(), |from| from.to_string());
     let (peer, connection) =
         match timeout(HANDSHAKE_TIMEOUT, authenticate(shared, tls, stream)).await {
-            Ok(Ok(accepted)) => accepted,
+            Ok(Ok(Some(accepted))) => accepted,
+            Ok(Ok(None)) => return,
             Ok(Err(failure)) => {
                 return refuse(shared, &address, &failure.to_string());
             }
@@ -85,7 +86,7 @@ async fn authenticate(
     shared: &SharedState,
     tls: Option<PeerTls>,
     stream: TcpStream,
-) -> Result<((NodeId, u64), Connection), HandshakeError> {
+) -> Result<Option<((NodeId, u64), Connection)>, HandshakeError> {
     stream.set_nodelay(true)?;
     let stream: Stream = match tls {
         Some(tls) => tls.accept(stream).await?,

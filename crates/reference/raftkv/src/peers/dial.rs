@@ -15,7 +15,7 @@ use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, mpsc};
 use tokio::time::{Instant, interval, sleep, timeout};
 
-use super::handshake::{self, HandshakeError};
+use super::handshake::{self, Answer, HandshakeError};
 use super::{Connection, PeerTls, Stream};
 use crate::shared::{DriverEvent, Outbox, QUEUE_BYTES, QueuedFrame, SharedState};
 use crate::url::Url;
@@ -100,14 +100,37 @@ pub(super) async fn run(link: PeerLink, mut frames: mpsc::Receiver<QueuedFrame>)
     }
 }
 
+/// Asks a peer for its report, during this node's first start.
+///
+/// # Errors
+///
+/// Returns the peer's address, and the reason why it gave no answer.
+pub(crate) async fn ask(
+    shared: &SharedState,
+    tls: Option<&PeerTls>,
+    peer: NodeId,
+) -> Result<Answer, String> {
+    let url = shared.address_book(|book| book.url(peer).cloned()).expect("the peer is known");
+    shared.settings.check_dialable(&url)?;
+    let asked = async { handshake::ask(shared, peer, open(tls, &url).await?).await };
+    match timeout(HANDSHAKE_TIMEOUT, asked).await {
+        Ok(answer) => answer.map_err(|failure| format!("{url}: {failure}")),
+        Err(_) => Err(format!("{url}: handshake timed out")),
+    }
+}
+
+async fn open(tls: Option<&PeerTls>, url: &Url) -> std::io::Result<Stream> {
+    let stream = TcpStream::connect(url.host_and_port()).await?;
+    stream.set_nodelay(true)?;
+    match tls {
+        Some(tls) => tls.connect(&url.host, stream).await,
+        None => Ok(Box::pin(stream)),
+    }
+}
+
 impl PeerLink {
     async fn connect(&self) -> Result<Connection, HandshakeError> {
-        let stream = TcpStream::connect(self.url.host_and_port()).await?;
-        stream.set_nodelay(true)?;
-        let stream: Stream = match &self.tls {
-            Some(tls) => tls.connect(&self.url.host, stream).await?,
-            None => Box::pin(stream),
-        };
+        let stream = open(self.tls.as_ref(), &self.url).await?;
         handshake::dial(&self.shared, self.peer, stream).await
     }
 

@@ -5,14 +5,18 @@
 //!    | CHALLENGE  version, nonce A                                              |
 //!    | -----------------------------------------------------------------------> |
 //!    | HELLO  from, to, nonce D, disk id, cluster id, cluster name,             |
-//!    |        peer URL, client URL, proof                                       |
+//!    |        founders, peer URL, client URL, proof                             |
 //!    | <----------------------------------------------------------------------- |
-//!    | RESPONSE  admission, disk id, cluster id, client URL, proof              |
+//!    | RESPONSE  admission, report, client URL, proof                           |
 //!    | or REFUSAL  reason                                                       |
 //!    | -----------------------------------------------------------------------> |
 //! ```
 //!
-//! `HELLO` and `RESPONSE` are JSON objects followed by the proof.
+//! `HELLO` and `RESPONSE` are JSON objects followed by the proof. A release may add optional fields
+//! to them without changing the version, so that a cluster can be upgraded one node at a time.
+//!
+//! A node in its [first start](crate::first_start) has no cluster ID. It only performs the handshake
+//! to get the peer's report, and no connection from or to it stays open.
 //!
 //! A proof is an HMAC-SHA-256, keyed with the shared token, of both nonces and the rest of the
 //! frame. The token is never transmitted, proofs cannot be replayed, and each side learns that the
@@ -29,11 +33,12 @@ use squall_system::NodeId;
 use tokio::io::WriteHalf;
 
 use super::{Connection, Stream};
-use crate::cluster_id::ClusterId;
+use crate::cluster_id::{ClusterId, Founders};
+use crate::first_start::{Invitation, Report};
 use crate::random::random_bytes;
 use crate::wire::{self, ConnectionError};
 
-use crate::shared::{ExpulsionReason, SharedState};
+use crate::shared::{DriverEvent, ExpulsionReason, SharedState};
 use crate::url::Url;
 
 /// The version of the peer protocol.
@@ -80,10 +85,7 @@ enum HandshakeDecision {
     Expelled(ExpulsionReason),
     /// The two nodes have different cluster IDs.
     Foreign,
-    /// The connecting node is joining and has no cluster ID yet.
-    ///
-    /// It must wait for a member to connect to it, because its `--cluster` flag might point to a
-    /// cluster that has not added it.
+    /// One of the two nodes has no cluster ID yet.
     NotJoined,
 }
 
@@ -99,6 +101,22 @@ struct Hello {
     cluster: String,
     peer: String,
     client: String,
+    /// The founders of the sender's cluster, for a recipient that is joining.
+    founders: Option<Founders>,
+    /// The disk ID that the sender knows for the recipient.
+    expected_disk: Option<u64>,
+    /// The cluster that the sender is joining, whose members are asked to register its disk.
+    joining: Option<ClusterId>,
+}
+
+/// A peer's answer to a node in its first start.
+pub(crate) enum Answer {
+    /// The peer's report. If this node is joining, the peer has also registered its disk.
+    Report(Report),
+    /// This node is joining, but has no invitation from the peer's cluster.
+    NotRegistered,
+    /// The peer doesn't accept this node as a member.
+    Expelled(ExpulsionReason),
 }
 
 /// Performs the handshake on an outgoing connection, and records the peer's client URL.
@@ -107,6 +125,60 @@ pub(super) async fn dial(
     to: NodeId,
     stream: Stream,
 ) -> Result<Connection, HandshakeError> {
+    let (response, (mut reader, writer)) = greet(shared, to, None, stream).await?;
+    let report = response.report;
+    match response.admission {
+        HandshakeDecision::Foreign => {
+            Err(HandshakeError::Foreign(foreign(shared, to, report.cluster_id)))
+        }
+        // A peer on an unexpected disk has no authority to expel this node. Otherwise one stale data
+        // directory could make every healthy member halt.
+        _ if shared.address_book(|book| book.has_lost_disk(to, report.disk)) => {
+            Err(HandshakeError::Rejected(lost_disk(to)))
+        }
+        HandshakeDecision::Expelled(why) => Err(HandshakeError::Expelled(why)),
+        HandshakeDecision::NotJoined => {
+            Err(HandshakeError::Rejected("the peer has yet to complete its first start".into()))
+        }
+        HandshakeDecision::Accepted => {
+            reader.mark_authenticated();
+            shared.update_address_book(|book| book.record_client_url(to, response.client));
+            Ok((reader, writer))
+        }
+    }
+}
+
+/// Performs the handshake for a node in its first start, and closes the connection.
+pub(super) async fn ask(
+    shared: &SharedState,
+    to: NodeId,
+    stream: Stream,
+) -> Result<Answer, HandshakeError> {
+    let joining = shared.invitation.get().map(|invitation| invitation.cluster_id);
+    let (HelloResponse { admission, report, .. }, _) = greet(shared, to, joining, stream).await?;
+
+    if let HandshakeDecision::Expelled(why) = admission {
+        // As in `dial`, a peer on an unexpected disk has no authority.
+        if shared.address_book(|book| book.has_lost_disk(to, report.disk)) {
+            return Err(HandshakeError::Rejected(lost_disk(to)));
+        }
+        return Ok(Answer::Expelled(why));
+    }
+
+    let is_registered = joining.is_some() && report.cluster_id == joining;
+    if shared.settings.is_joining && !is_registered {
+        return Ok(Answer::NotRegistered);
+    }
+    Ok(Answer::Report(report))
+}
+
+/// Answers the peer's challenge with a [`Hello`], and returns its authenticated response.
+async fn greet(
+    shared: &SharedState,
+    to: NodeId,
+    joining: Option<ClusterId>,
+    stream: Stream,
+) -> Result<(HelloResponse, Connection), HandshakeError> {
     let (mut reader, mut writer) = super::split(stream);
     let settings = &shared.settings;
 
@@ -128,15 +200,19 @@ pub(super) async fn dial(
         return Err(HandshakeError::Rejected(reason));
     }
 
+    let own = shared.report();
     let hello = Hello {
         from: settings.id,
         to,
         nonce: random_bytes(),
-        disk: shared.disk,
-        cluster_id: shared.cluster_id.get().copied(),
+        disk: own.disk,
+        cluster_id: own.cluster_id,
         cluster: settings.cluster_name.clone(),
         peer: settings.own_url().to_string(),
         client: settings.client_url.clone(),
+        founders: own.founders,
+        expected_disk: shared.address_book(|book| book.disk_id(to)),
+        joining,
     };
     let proofs = Proofs::new(&settings.token, theirs, hello.nonce);
     send(&mut writer, wire::HELLO, &proofs.sign(b"dial", &hello)).await?;
@@ -153,45 +229,25 @@ pub(super) async fn dial(
         return Err(HandshakeError::Rejected("the peer's token is wrong or missing".into()));
     }
 
-    let response: HelloResponse = serde_json::from_slice(content).map_err(|_| malformed())?;
-    match response.admission {
-        HandshakeDecision::Foreign => {
-            Err(HandshakeError::Foreign(foreign(shared, to, response.cluster_id)))
-        }
-        // A peer on an unexpected disk has no authority to expel this node. Otherwise one stale data
-        // directory could make every healthy member halt.
-        _ if shared.address_book(|book| book.has_lost_disk(to, response.disk)) => {
-            Err(HandshakeError::Rejected(lost_disk(to)))
-        }
-        HandshakeDecision::Expelled(why) => Err(HandshakeError::Expelled(why)),
-        HandshakeDecision::NotJoined => Err(HandshakeError::Refused(
-            "this node has not joined yet; add it with `raftkv conf add`, and the members will \
-             connect to it"
-                .into(),
-        )),
-        HandshakeDecision::Accepted => {
-            reader.mark_authenticated();
-            shared.update_address_book(|book| book.record_client_url(to, response.client));
-            Ok((reader, writer))
-        }
-    }
+    let response = serde_json::from_slice(content).map_err(|_| malformed())?;
+    Ok((response, (reader, writer)))
 }
 
 /// The accepting node's authenticated response to a [`Hello`].
 #[derive(Serialize, Deserialize)]
 struct HelloResponse {
     admission: HandshakeDecision,
-    disk: u64,
-    cluster_id: Option<ClusterId>,
+    #[serde(flatten)]
+    report: Report,
     client: String,
 }
 
 /// Performs the handshake on an incoming connection, and records the peer's addresses. Returns the
-/// peer's node ID and the ID of its data directory.
+/// peer's node ID and the ID of its data directory, or `None` if either node is in its first start.
 pub(super) async fn accept(
     shared: &SharedState,
     stream: Stream,
-) -> Result<((NodeId, u64), Connection), HandshakeError> {
+) -> Result<Option<((NodeId, u64), Connection)>, HandshakeError> {
     let (mut reader, mut writer) = super::split(stream);
     let settings = &shared.settings;
 
@@ -199,65 +255,107 @@ pub(super) async fn accept(
     send(&mut writer, wire::CHALLENGE, &[&[VERSION], &ours[..]].concat()).await?;
 
     let (kind, message) = reader.next().await?;
-    let (hello, url, proofs) = match authenticate(shared, ours, kind, &message) {
-        Ok(authenticated) => authenticated,
+    let decided = authenticate(shared, ours, kind, &message).and_then(|(hello, url, proofs)| {
+        let admission = admit(shared, &hello, &url)?;
+        Ok((hello, proofs, admission))
+    });
+    let (hello, proofs, admission) = match decided {
+        Ok(decided) => decided,
         Err(reason) => {
             send(&mut writer, wire::REFUSAL, reason.as_bytes()).await?;
             return Err(HandshakeError::Rejected(reason));
         }
     };
 
-    let admission = admit(shared, &hello);
-    let cluster_id = shared.cluster_id.get().copied();
     let client = settings.client_url.clone();
-    let response = HelloResponse { admission, disk: shared.disk, cluster_id, client };
+    let response = HelloResponse { admission, report: shared.report(), client };
     send(&mut writer, wire::RESPONSE, &proofs.sign(b"accept", &response)).await?;
 
     let from = hello.from;
     Err(HandshakeError::Rejected(match admission {
         HandshakeDecision::Accepted => {
             reader.mark_authenticated();
-            shared.update_address_book(|book| book.record_hello(from, &url, &hello.client));
-            return Ok(((from, hello.disk), (reader, writer)));
+            return Ok(Some(((from, hello.disk), (reader, writer))));
         }
+        HandshakeDecision::NotJoined => return Ok(None),
         HandshakeDecision::Expelled(ExpulsionReason::Removed) => {
             format!("node {from} was removed from the cluster")
         }
         HandshakeDecision::Expelled(ExpulsionReason::LostDisk) => lost_disk(from),
         HandshakeDecision::Foreign => foreign(shared, from, hello.cluster_id),
-        HandshakeDecision::NotJoined => format!("node {from} has not joined the cluster yet"),
     }))
 }
 
-/// Decides whether to accept an authenticated peer. If this node is joining and has no cluster ID
-/// yet, it adopts the peer's.
-fn admit(shared: &SharedState, hello: &Hello) -> HandshakeDecision {
-    // Node IDs mean nothing across clusters, so only a possible former member can be expelled. A
-    // wiped member has either no cluster ID or the one that it derived from the flags again.
-    let may_be_former_member = hello.cluster_id.is_none_or(|theirs| {
-        shared.cluster_id.get() == Some(&theirs) || theirs == shared.settings.bootstrap_id()
-    });
+/// Decides whether to accept an authenticated peer at `url`, and records what its hello reveals.
+///
+/// # Errors
+///
+/// Fails if the peer is joining, and its disk ID can't be synced.
+fn admit(shared: &SharedState, hello: &Hello, url: &Url) -> Result<HandshakeDecision, String> {
+    let Some(ours) = shared.cluster_id() else {
+        accept_invitation(shared, hello, url);
+        return Ok(HandshakeDecision::NotJoined);
+    };
 
-    if may_be_former_member && let Some(why) = shared.expulsion(hello.from, hello.disk) {
-        return HandshakeDecision::Expelled(why);
+    // Node IDs mean nothing across clusters, so only a possible former member can be expelled. After
+    // `--force-new-cluster`, such a member has another cluster ID, and is known by its disk.
+    let is_foreign = hello.cluster_id.is_some_and(|theirs| theirs != ours);
+    let has_known_disk = shared.address_book(|book| book.disk_id(hello.from)) == Some(hello.disk);
+    if (!is_foreign || has_known_disk)
+        && let Some(why) = shared.expulsion(hello.from, hello.disk)
+    {
+        return Ok(HandshakeDecision::Expelled(why));
     }
-    match hello.cluster_id {
-        None => HandshakeDecision::NotJoined,
-        Some(theirs) if *shared.cluster_id.get_or_init(|| theirs) == theirs => {
-            HandshakeDecision::Accepted
+
+    if is_foreign {
+        halt_if_founded_again(shared, hello);
+        return Ok(HandshakeDecision::Foreign);
+    }
+    if hello.cluster_id.is_none() {
+        if hello.joining == Some(ours) {
+            shared.register_disk(hello.from, hello.disk)?;
         }
-        Some(_) => HandshakeDecision::Foreign,
+        return Ok(HandshakeDecision::NotJoined);
+    }
+
+    shared.update_address_book(|book| book.record_hello(hello.from, url, &hello.client));
+    Ok(HandshakeDecision::Accepted)
+}
+
+/// Picks the cluster that a joining node will join, which is that of the first member to connect.
+fn accept_invitation(shared: &SharedState, hello: &Hello, url: &Url) {
+    let Some(cluster_id) = hello.cluster_id else { return };
+    if !shared.settings.is_joining {
+        return;
+    }
+
+    let founders = hello.founders.clone();
+    let invitation = shared.invitation.get_or_init(|| Invitation { cluster_id, founders });
+    if invitation.cluster_id == cluster_id {
+        shared.update_address_book(|book| book.record_hello(hello.from, url, &hello.client));
+    }
+}
+
+/// Halts a node that has founded a cluster on its own, if a member of another cluster knows it by a
+/// different disk.
+///
+/// A cluster that has grown from one node may never have changed that node's flags. If it loses its
+/// disk, it has nobody to ask, and only learns of the loss when a member connects.
+fn halt_if_founded_again(shared: &SharedState, hello: &Hello) {
+    let is_alone = shared.address_book(|book| book.ids().len() == 1);
+    if is_alone && hello.expected_disk.is_some_and(|disk| disk != shared.disk) {
+        shared.post(DriverEvent::Expelled { by: hello.from, why: ExpulsionReason::LostDisk });
     }
 }
 
 /// Describes a cluster ID mismatch with `peer`, and how to resolve it.
 fn foreign(shared: &SharedState, peer: NodeId, theirs: Option<ClusterId>) -> String {
-    let ours = ClusterId::to_bits(shared.cluster_id.get().copied());
+    let ours = ClusterId::to_bits(shared.cluster_id());
     let theirs = ClusterId::to_bits(theirs);
     format!(
         "cluster id mismatch: node {peer} belongs to cluster {theirs:016x}, but this node \
-             belongs to {ours:016x}. The data directories were not bootstrapped together with \
-             the same --cluster list. Find the node whose directory is left over from another \
+             belongs to {ours:016x}. The data directories did not found a cluster \
+             together. Find the node whose directory is left over from another \
              cluster, and start it on an empty directory. If that node was ever a member of this \
              cluster, remove it and add it under a new id"
     )

@@ -22,6 +22,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use crate::args::ServeArgs;
 use crate::credentials;
 use crate::wire;
+pub(crate) use handshake::Answer;
 
 /// A bidirectional byte stream, with or without TLS.
 pub(crate) trait ByteStream: AsyncRead + AsyncWrite + Send {}

@@ -21,13 +21,12 @@ fn single_node_directory_is_rejected_by_a_new_cluster() {
     cluster.nodes.iter_mut().for_each(Node::start);
     assert_eq!(cluster.node_mut(1).wait().code(), Some(1));
     assert!(cluster.node(1).log().contains("with an empty data directory to join them"));
-    eventually("the other nodes accept a write", || cluster.node(2).put("/k", "v").status == 204);
-    assert_eq!(cluster.node(3).get("/old").status, 404);
+    assert_eq!(cluster.node(3).get("/old").status, 503);
 
     // The remedy in the error message works.
-    fs::remove_dir_all(&cluster.node(1).directory).unwrap();
+    cluster.node_mut(1).wipe();
     cluster.node_mut(1).start();
-    eventually("node 1 catches up", || cluster.node(1).get("/k").text() == "v");
+    eventually("the new cluster serves", || cluster.node(3).get("/old").status == 404);
 }
 
 #[test]
@@ -70,7 +69,19 @@ fn two_node_directory_exits_on_meeting_a_foreign_majority() {
     old.iter_mut().for_each(Node::start);
     eventually("the write succeeds", || old[0].put("/old", "v").status == 204);
     drop(old);
-    [1, 3, 4, 5].into_iter().for_each(|id| cluster.node_mut(id).start());
+
+    // Found the larger cluster on empty directories, and then give node 1 its old one.
+    let stale = cluster.dir.path().join("stale");
+    fs::rename(&cluster.node(1).directory, &stale).unwrap();
+    cluster.node_mut(2).wipe();
+    cluster.nodes.iter_mut().for_each(Node::start);
+    for node in &cluster.nodes {
+        node.wait_for_leader();
+    }
+    cluster.node_mut(1).wipe();
+    fs::rename(&stale, &cluster.node(1).directory).unwrap();
+
+    cluster.node_mut(1).start();
     assert_eq!(cluster.node_mut(1).wait().code(), Some(1));
     assert!(cluster.node(1).log().contains("{n3 n4 n5} in --cluster belong to a different"));
 }

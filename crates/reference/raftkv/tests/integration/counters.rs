@@ -29,7 +29,9 @@ fn counters_survive_chunked_snapshot_and_full_restart() {
     let flags = ["--snapshot-every=10", "--catch-up-entries=2", "--snapshot-chunk-bytes=64"];
     let mut cluster = Cluster::new(3, "http", &flags);
     cluster.nodes.iter_mut().for_each(|node| node.program.clone_from(&example));
-    cluster.nodes[..2].iter_mut().for_each(Node::start);
+    cluster.nodes.iter_mut().for_each(Node::start);
+    cluster.node(3).wait_for_leader();
+    cluster.node_mut(3).kill();
     let first = cluster.node(1);
     let mut session = String::new();
     eventually("a session opens", || {

@@ -6,19 +6,15 @@ use std::process::Command;
 
 use crate::support::{Cluster, Node, eventually, free_port};
 
-/// Starts three nodes and waits until each has durably recorded the disk ids of all of them.
-fn cluster_with_known_disks() -> Cluster {
+/// Starts three nodes, and waits until each has applied a write and synced its commit index.
+fn cluster_with_data() -> Cluster {
     let cluster = Cluster::started(3, &[]);
-    wait_for_disk_ids(&cluster);
+    write_everywhere(&cluster);
     cluster
 }
 
-fn wait_for_disk_ids(cluster: &Cluster) {
-    eventually("all disk ids are recorded", || {
-        let members = cluster.nodes.iter().map(|node| node.get("/v1/members").text());
-        members.into_iter().all(|members| members.contains("disk") && !members.contains("null"))
-    });
-    // The commit index that covers those records becomes durable with a later entry.
+fn write_everywhere(cluster: &Cluster) {
+    // The commit index that covers an entry becomes durable with a later entry.
     for value in ["u", "v", "v"] {
         eventually("the write succeeds", || cluster.node(1).put("/k", value).status == 204);
         eventually("all nodes return the value", || {
@@ -27,15 +23,10 @@ fn wait_for_disk_ids(cluster: &Cluster) {
     }
 }
 
-fn wipe(cluster: &mut Cluster, id: u64) {
-    cluster.node_mut(id).kill();
-    fs::remove_dir_all(&cluster.node(id).directory).unwrap();
-}
-
 #[test]
 fn wiped_member_is_rejected() {
-    let mut cluster = cluster_with_known_disks();
-    wipe(&mut cluster, 2);
+    let mut cluster = cluster_with_data();
+    cluster.node_mut(2).wipe();
     cluster.node_mut(2).start();
     assert_eq!(cluster.node_mut(2).wait().code(), Some(1));
     let log = cluster.node(2).log();
@@ -47,7 +38,7 @@ fn wiped_member_is_rejected() {
     let address = cluster.addresses.split(',').nth(1).unwrap();
     eventually("node 2 is removed", || matches!(cluster.node(1).delete("/2").status, 204 | 409));
     eventually("node 2 is added again", || cluster.node(1).post("/2", address).status == 204);
-    wipe(&mut cluster, 2);
+    cluster.node_mut(2).wipe();
     eventually("the reused id is rejected", || {
         let _ = fs::remove_dir_all(&cluster.node(2).directory);
         cluster.node_mut(2).start_with(&["--join"]);
@@ -55,18 +46,19 @@ fn wiped_member_is_rejected() {
     });
 }
 
-/// Two nodes lose their disks and bootstrap a new cluster, unaware of the old one. They must halt
-/// when the third node returns. The third node's data is then recovered with `--force-new-cluster`.
+/// Two nodes lose their disks while the third is down. They must wait for it, and halt when it
+/// returns. The third node's data is then recovered with `--force-new-cluster`.
 #[test]
 fn wiped_majority_cannot_overwrite_the_survivor() {
-    let mut cluster = cluster_with_known_disks();
+    let mut cluster = cluster_with_data();
     cluster.node_mut(3).kill();
-    wipe(&mut cluster, 1);
-    wipe(&mut cluster, 2);
+    cluster.node_mut(1).wipe();
+    cluster.node_mut(2).wipe();
     cluster.node_mut(1).start();
     cluster.node_mut(2).start();
-    cluster.node(1).wait_for_leader();
-    assert_eq!(cluster.node(1).get("/k").status, 404);
+    for id in [1, 2] {
+        eventually("the node waits", || cluster.node(id).get("/k").text().contains("for {n3}"));
+    }
     cluster.node_mut(3).start();
     for id in [1, 2] {
         assert_eq!(cluster.node_mut(id).wait().code(), Some(1));
@@ -88,7 +80,7 @@ fn force(node: &mut Node) {
 
 #[test]
 fn forced_cluster_rejects_old_members_and_accepts_new_ones() {
-    let mut cluster = cluster_with_known_disks();
+    let mut cluster = cluster_with_data();
     cluster.nodes.iter_mut().for_each(Node::kill);
     force(cluster.node_mut(1));
     cluster.node_mut(2).start();
@@ -117,28 +109,28 @@ fn require_bootstrap_needs_exactly_one_bootstrap() {
     assert_eq!(fs::metadata(&node.directory).unwrap().permissions().mode() & 0o777, 0o700);
     node.start();
     node.wait_for_leader();
-    wipe(&mut cluster, 1);
+    cluster.node_mut(1).wipe();
     assert_eq!(exit(cluster.node_mut(1), &[]), 2);
 }
 
-/// The old and new clusters have the same flags, and therefore the same cluster ID. Only the IDs of
-/// their data directories tell them apart.
+/// The old and new clusters have the same flags. Only the IDs of their data directories tell them
+/// apart.
 #[test]
 fn directory_of_an_earlier_cluster_cannot_expel_healthy_members() {
-    let mut cluster = cluster_with_known_disks();
+    let mut cluster = cluster_with_data();
     let stale = cluster.dir.path().join("stale");
     cluster.nodes.iter_mut().for_each(Node::kill);
     fs::rename(&cluster.node(1).directory, &stale).unwrap();
-    [2, 3].into_iter().for_each(|id| wipe(&mut cluster, id));
+    [2, 3].into_iter().for_each(|id| cluster.node_mut(id).wipe());
     cluster.nodes.iter_mut().for_each(Node::start);
-    wait_for_disk_ids(&cluster);
+    write_everywhere(&cluster);
 
-    wipe(&mut cluster, 1);
+    cluster.node_mut(1).wipe();
     fs::rename(&stale, &cluster.node(1).directory).unwrap();
     cluster.node_mut(1).start();
     for node in &cluster.nodes[1..] {
         let is_rejection =
-            |line: &str| line.contains("cannot reach node 1") && line.contains("disk id");
+            |line: &str| line.contains("cannot reach node 1") && line.contains("id mismatch");
         eventually("node 1 is rejected", || node.log().lines().any(is_rejection));
     }
     eventually("the cluster accepts a write", || cluster.node(2).put("/k", "w").status == 204);
@@ -147,9 +139,9 @@ fn directory_of_an_earlier_cluster_cannot_expel_healthy_members() {
 
 #[test]
 fn wiped_members_stay_down_after_the_witness_is_gone() {
-    let mut cluster = cluster_with_known_disks();
+    let mut cluster = cluster_with_data();
     for id in [1, 2] {
-        wipe(&mut cluster, id);
+        cluster.node_mut(id).wipe();
         cluster.node_mut(id).start();
         assert_eq!(cluster.node_mut(id).wait().code(), Some(1));
     }
@@ -165,7 +157,7 @@ fn wiped_members_stay_down_after_the_witness_is_gone() {
 /// The copy has the right disk ID, so the loss shows only in the leader's heartbeats.
 #[test]
 fn member_restored_from_an_old_copy_stays_down() {
-    let mut cluster = cluster_with_known_disks();
+    let mut cluster = cluster_with_data();
     let leader = cluster.node(1).wait_for_leader();
     let follower = leader % 3 + 1;
     let term = cluster.node(leader).status("term");
@@ -179,7 +171,7 @@ fn member_restored_from_an_old_copy_stays_down() {
         eventually("the write succeeds", || cluster.node(leader).put("/k", value).status == 204);
         eventually("the follower has it", || cluster.node(follower).get("/k").text() == value);
     }
-    wipe(&mut cluster, follower);
+    cluster.node_mut(follower).wipe();
     fs::rename(copy, directory).unwrap();
     cluster.node_mut(follower).start();
     let has_halted = || cluster.node(follower).log().contains("has lost entries");
@@ -201,7 +193,7 @@ fn member_restored_from_an_old_copy_stays_down() {
 
 #[test]
 fn interrupted_forcing_fails_and_can_be_repeated() {
-    let mut cluster = cluster_with_known_disks();
+    let mut cluster = cluster_with_data();
     cluster.nodes.iter_mut().for_each(Node::kill);
     let node = cluster.node_mut(1);
     node.start_with(&["--force-new-cluster"]);
@@ -212,7 +204,7 @@ fn interrupted_forcing_fails_and_can_be_repeated() {
 
 #[test]
 fn removed_member_can_be_forced() {
-    let mut cluster = cluster_with_known_disks();
+    let mut cluster = cluster_with_data();
     eventually("node 3 is removed", || matches!(cluster.node(1).delete("/3").status, 204 | 409));
     assert!(cluster.node_mut(3).wait().success());
     cluster.nodes.iter_mut().for_each(Node::kill);
@@ -237,7 +229,7 @@ fn member_of_a_shrunk_and_regrown_cluster_can_be_forced() {
 /// must not form a cluster again.
 #[test]
 fn forced_cluster_is_separate_from_its_former_members() {
-    let mut cluster = cluster_with_known_disks();
+    let mut cluster = cluster_with_data();
     force(cluster.node_mut(1));
     eventually("the old cluster accepts a write", || {
         cluster.node(2).put("/k", "old").status == 204

@@ -9,6 +9,7 @@ mod cluster_id;
 mod counters;
 mod data_dir;
 mod demo;
+mod first_start;
 mod http_api;
 mod invalid_input;
 mod large;

@@ -6,14 +6,18 @@ use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair}
 
 use crate::support::{Cluster, Node, TempDir, eventually};
 
-/// Starts two of three nodes, and checks that the third is rejected with each set of `wrong`
-/// arguments and accepted with the `right` ones.
+/// Founds a cluster of three, and checks that the third node is then rejected with each set of
+/// `wrong` arguments and accepted with the `right` ones.
 fn assert_third_node_needs_credentials(cluster: &mut Cluster, wrong: &[&[&str]], right: &[&str]) {
-    for id in 1..=2 {
-        cluster.node_mut(id).start_with(right);
-    }
-    cluster.node(1).wait_for_leader();
-    assert_eq!(cluster.node(1).put("/k", "v").status, 204);
+    cluster.nodes.iter_mut().for_each(|node| node.start_with(right));
+    cluster.node(3).wait_for_leader();
+    cluster.node_mut(3).kill();
+    eventually("the write succeeds", || cluster.node(1).put("/k", "v").status == 204);
+
+    // The other arguments may name another cluster, so they get an empty directory.
+    let directory = cluster.node(3).directory.clone();
+    let original = directory.with_extension("original");
+    std::fs::rename(&directory, &original).unwrap();
     let refused = |cluster: &Cluster| cluster.node(1).count_in_log("rejected a peer");
     for arguments in wrong {
         let before = refused(cluster);
@@ -25,9 +29,10 @@ fn assert_third_node_needs_credentials(cluster: &mut Cluster, wrong: &[&[&str]],
             Some(0),
             "node 3 must not have received any message"
         );
-        cluster.node_mut(3).kill();
-        let _ = std::fs::remove_dir_all(&cluster.node(3).directory);
+        cluster.node_mut(3).wipe();
     }
+
+    std::fs::rename(&original, &directory).unwrap();
     cluster.node_mut(3).start_with(right);
     cluster.node(3).wait_for_leader();
     assert_eq!(cluster.node(3).get("/k").text(), "v");

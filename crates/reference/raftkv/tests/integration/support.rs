@@ -114,6 +114,12 @@ impl Node {
         }
     }
 
+    /// Kills the process, and deletes its data directory.
+    pub(crate) fn wipe(&mut self) {
+        self.kill();
+        fs::remove_dir_all(&self.directory).unwrap();
+    }
+
     /// Closes the node's standard input and waits for it to exit.
     pub(crate) fn stop(&mut self) -> ExitStatus {
         drop(self.process.as_mut().unwrap().stdin.take());

@@ -1,0 +1,299 @@
+//! The first start, in which a data directory gets its cluster ID.
+//!
+//! An empty directory may be that of a new node, or the replacement for a lost disk. Only its peers
+//! can tell, so the node doesn't start Raft yet. It keeps asking each peer for a [`Report`], and
+//! tells clients what it is waiting for.
+//!
+//! The decisions are pure functions of the reports: [`founding`] has that of an initial member, and
+//! [`joining`] that of an added one. This module does their I/O.
+
+mod founding;
+mod joining;
+
+use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
+use std::time::Duration;
+
+use serde::{Deserialize, Serialize};
+use squall_system::{Halt, NodeId, NodeSet, RaftStatus};
+use tokio::task::JoinSet;
+use tokio::time::sleep;
+
+use crate::cluster_id::{ClusterId, Founders};
+use crate::disk::DirState;
+use crate::driver::disk_failed;
+use crate::peers::{Answer, PeerTls, dial};
+use crate::shared::{ExpulsionReason, SharedState};
+use founding::Step;
+
+/// The initial and maximum delay between two questions to a peer.
+const BACKOFF_RANGE: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(250)];
+
+/// A node's description of its own data directory, which is part of every handshake.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct Report {
+    /// The random ID of the directory.
+    pub(crate) disk: u64,
+    /// The node's cluster, or `None` during its first start.
+    pub(crate) cluster_id: Option<ClusterId>,
+    /// The list of founders that the directory has recorded.
+    pub(crate) founders: Option<Founders>,
+    /// The number of founders that the node expects, or 0 if it is joining.
+    #[serde(default)]
+    pub(crate) founder_count: u64,
+    /// The members that the node knows.
+    pub(crate) membership: Option<Membership>,
+}
+
+/// The latest report of each peer that is reachable.
+type Reports = BTreeMap<NodeId, Report>;
+
+/// A cluster's members, as of a log index.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+pub(crate) struct Membership {
+    applied: u64,
+    voter_bits: u64,
+    learner_bits: u64,
+}
+
+impl Membership {
+    fn voters(self) -> NodeSet {
+        NodeSet::from_bits(self.voter_bits)
+    }
+
+    fn contains(self, id: NodeId) -> bool {
+        NodeSet::from_bits(self.voter_bits | self.learner_bits).contains(id)
+    }
+}
+
+impl From<RaftStatus> for Membership {
+    fn from(status: RaftStatus) -> Self {
+        Membership {
+            applied: status.applied,
+            voter_bits: status.voters.bits(),
+            learner_bits: status.learners.bits(),
+        }
+    }
+}
+
+/// The cluster of the first member that has connected to a joining node.
+///
+/// A joining node doesn't pick its cluster from `--cluster`, which might point to one that has
+/// added another machine under the same node ID.
+#[derive(Clone, Debug)]
+pub(crate) struct Invitation {
+    pub(crate) cluster_id: ClusterId,
+    pub(crate) founders: Option<Founders>,
+}
+
+/// The reason why a node can't start Raft yet.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Obstacle {
+    /// The node has yet to hear from its peers.
+    Starting,
+    /// These founders haven't answered, or haven't confirmed the list of founders.
+    AbsentFounders(NodeSet),
+    /// This peer expects another number of founders.
+    OtherFlags(NodeId),
+    /// This peer belongs to a cluster that the node's disk has not founded.
+    OtherCluster(NodeId),
+    /// No founder has started, and one has recorded a disk that no longer exists.
+    ReplacedDisk,
+    /// The node is joining, and no cluster is known to have added it.
+    NotAdded,
+    /// The node is joining, and needs some of these voters to register its disk.
+    AbsentVoters(NodeSet),
+}
+
+impl fmt::Display for Obstacle {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Obstacle::Starting => write!(f, "the node is starting"),
+            Obstacle::AbsentFounders(absent) => write!(
+                f,
+                "waiting for {absent}: a first start needs every node in --cluster, so start them"
+            ),
+            Obstacle::OtherFlags(peer) => write!(
+                f,
+                "waiting for node {peer}, which was started with --join or with another number \
+                 of nodes in --cluster; start all initial members with the same list"
+            ),
+            Obstacle::OtherCluster(peer) => write!(
+                f,
+                "waiting, because node {peer} belongs to a cluster that was founded without this \
+                 data directory. If this node is new, add it with `raftkv conf add` and start it \
+                 with --join. If it has lost its disk, remove it and add it under a new id. If \
+                 the directory of node {peer} is left over from an earlier cluster, move it away"
+            ),
+            Obstacle::ReplacedDisk => write!(
+                f,
+                "cannot found the cluster, because a data directory was replaced during the \
+                 first start. No node has any data yet, so stop all of them, empty their \
+                 directories, and start them again"
+            ),
+            Obstacle::NotAdded => write!(
+                f,
+                "waiting to be added to a cluster; run `raftkv conf add` with this node's id and \
+                 URL, and make sure that the members are running"
+            ),
+            Obstacle::AbsentVoters(absent) => write!(
+                f,
+                "waiting for {absent}: a new member needs a majority of the other voters, so \
+                 start them"
+            ),
+        }
+    }
+}
+
+/// Waits until the data directory has a cluster ID.
+///
+/// # Errors
+///
+/// Returns the reason to halt if the directory can't be written, or if the peers report that this
+/// node was removed or has lost its disk.
+pub(crate) async fn run(shared: &Arc<SharedState>, tls: Option<&PeerTls>) -> Result<(), Halt> {
+    let mut survey = Survey::default();
+    let mut book = shared.watch_address_book();
+    loop {
+        let obstacle = if shared.settings.is_joining {
+            try_join(shared, &survey.reports)
+        } else {
+            try_found(shared, &survey.reports)
+        };
+        let obstacle = obstacle.map_err(disk_failed)?;
+        let previous = shared.replace_obstacle(obstacle);
+        match obstacle {
+            None => return Ok(()),
+            Some(obstacle) if previous != Some(obstacle) => slog::warn!(shared.log, "{obstacle}"),
+            Some(_) => {}
+        }
+
+        // A joining node learns further addresses from the members that connect to it.
+        survey.ask_peers(shared, tls);
+        tokio::select! {
+            Some(done) = survey.questions.join_next() => {
+                let (peer, answer) = done.expect("asking a peer doesn't panic");
+                survey.record(shared, peer, answer)?;
+            }
+            _ = book.changed() => {}
+        }
+    }
+}
+
+/// Takes a founder as far as `reports` allow. Returns `None` once it may start Raft.
+fn try_found(shared: &SharedState, reports: &Reports) -> Result<Option<Obstacle>, String> {
+    loop {
+        match founding::next_step(shared.settings.id, &shared.report(), reports) {
+            Step::Record(founders) => shared.directory().record_founders(founders)?,
+            Step::Start(founders) => {
+                let cluster_id = founders.cluster_id();
+                shared.enter_cluster(cluster_id, Some(founders))?;
+                slog::info!(shared.log, "founded cluster {cluster_id}");
+                return Ok(None);
+            }
+            Step::Wait(obstacle) => return Ok(Some(obstacle)),
+        }
+    }
+}
+
+/// Joins the inviting cluster if `reports` allow it. Returns `None` once the node may start Raft.
+fn try_join(shared: &SharedState, reports: &Reports) -> Result<Option<Obstacle>, String> {
+    let Some(Invitation { cluster_id, founders }) = shared.invitation.get().cloned() else {
+        return Ok(Some(Obstacle::NotAdded));
+    };
+
+    let listed = NodeSet::first_n(shared.settings.cluster.len() as u64);
+    let obstacle = joining::obstacle(shared.settings.id, listed, reports);
+    if obstacle.is_none() {
+        shared.enter_cluster(cluster_id, founders)?;
+        slog::info!(shared.log, "joined cluster {cluster_id}");
+    }
+    Ok(obstacle)
+}
+
+/// The questions that a node has in flight, at most one for each peer, and the answers so far.
+#[derive(Default)]
+struct Survey {
+    questions: JoinSet<(NodeId, Result<Answer, String>)>,
+    peers: BTreeMap<NodeId, SurveyedPeer>,
+    reports: Reports,
+    /// The peers that have reported this node's removal.
+    removed_by: NodeSet,
+}
+
+#[derive(Default)]
+struct SurveyedPeer {
+    is_being_asked: bool,
+    /// The delay before the next question.
+    backoff: Duration,
+    /// The reason why the peer was last unreachable, which is only logged once.
+    last_failure: String,
+}
+
+impl Survey {
+    /// Asks every known peer that has no question in flight.
+    fn ask_peers(&mut self, shared: &Arc<SharedState>, tls: Option<&PeerTls>) {
+        let mut ids = shared.address_book(|book| book.ids());
+        ids.remove(shared.settings.id);
+
+        for id in ids.iter() {
+            let peer = self.peers.entry(id).or_default();
+            if peer.is_being_asked {
+                continue;
+            }
+            peer.is_being_asked = true;
+            let delay = peer.backoff;
+            peer.backoff = (delay * 2).clamp(BACKOFF_RANGE[0], BACKOFF_RANGE[1]);
+
+            let shared = Arc::clone(shared);
+            let tls = tls.cloned();
+            self.questions.spawn(async move {
+                sleep(delay).await;
+                (id, dial::ask(&shared, tls.as_ref(), id).await)
+            });
+        }
+    }
+
+    /// Replaces what is known about a peer with its latest answer. Returns an error if the node
+    /// must halt.
+    fn record(
+        &mut self,
+        shared: &SharedState,
+        id: NodeId,
+        answer: Result<Answer, String>,
+    ) -> Result<(), Halt> {
+        let peer = self.peers.get_mut(&id).expect("the peer was asked");
+        peer.is_being_asked = false;
+        self.reports.remove(&id);
+        self.removed_by.remove(id);
+
+        match answer {
+            Ok(Answer::Report(report)) => {
+                // The peer's next step is imminent if it has just appeared.
+                if !std::mem::take(&mut peer.last_failure).is_empty() {
+                    peer.backoff = BACKOFF_RANGE[0];
+                }
+                self.reports.insert(id, report);
+            }
+            Ok(Answer::NotRegistered) => {}
+            Ok(Answer::Expelled(ExpulsionReason::Removed)) => self.removed_by.insert(id),
+            Ok(Answer::Expelled(ExpulsionReason::LostDisk)) => {
+                shared.mark_unusable(DirState::Wiped);
+                return Err(ExpulsionReason::LostDisk.halt(NodeSet::from_iter([id])));
+            }
+            Err(failure) if failure == peer.last_failure => {}
+            Err(failure) => {
+                slog::warn!(shared.log, "cannot reach node {id} at {failure}");
+                peer.last_failure = failure;
+            }
+        }
+
+        // A single peer may not know yet that this node was added again.
+        let asked: NodeSet = self.peers.keys().copied().collect();
+        if asked.has_majority_in(self.removed_by) {
+            return Err(ExpulsionReason::Removed.halt(self.removed_by));
+        }
+        Ok(())
+    }
+}

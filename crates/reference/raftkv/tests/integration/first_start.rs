@@ -1,0 +1,120 @@
+//! Tests that an empty data directory never takes the place of a lost one.
+
+use std::fs;
+
+use crate::support::{Cluster, Node, eventually, free_port};
+
+/// Waits until `node` refuses requests with a reason that contains `text`.
+fn wait_for_refusal(node: &Node, text: &str) {
+    eventually(text, || node.get("/health").text().contains(text));
+    let refused = node.put("/k", "refused");
+    assert_eq!((refused.status, refused.header("raftkv-outcome")), (503, Some("failed")));
+}
+
+#[test]
+fn cluster_forms_once_every_founder_has_started() {
+    let mut cluster = Cluster::new(3, "http", &[]);
+    cluster.nodes[..2].iter_mut().for_each(Node::start);
+    for node in &cluster.nodes[..2] {
+        wait_for_refusal(node, "waiting for {n3}: a first start needs every node");
+    }
+    assert!(cluster.node_mut(1).terminate().success());
+
+    cluster.node_mut(1).start();
+    cluster.node_mut(3).start();
+    eventually("the write succeeds", || cluster.node(3).put("/k", "v").status == 204);
+}
+
+#[test]
+fn founder_that_lost_its_disk_is_rejected_even_with_join() {
+    for flags in [&[][..], &["--join"]] {
+        // The cluster has only just formed, so its log need not have any disk IDs yet.
+        let mut cluster = Cluster::started(3, &[]);
+        cluster.node_mut(2).wipe();
+        cluster.node_mut(2).start_with(flags);
+        assert_eq!(cluster.node_mut(2).wait().code(), Some(1));
+        assert!(cluster.node(2).log().contains("add it under a new id"));
+        eventually("the others serve", || cluster.node(1).put("/k", "v").status == 204);
+    }
+}
+
+#[test]
+fn added_member_that_lost_its_disk_waits_for_a_majority_of_the_others() {
+    let mut cluster = Cluster::started(3, &[]);
+    let address = format!("http://127.0.0.1:{}", free_port());
+    eventually("node 4 is added", || cluster.node(1).post("/4", &address).status == 204);
+    eventually("node 3 knows", || cluster.node(3).get("/v1/members").text().contains(&address));
+
+    // Node 3 misses the start of node 4, so only the other two can recognize its disk.
+    cluster.node_mut(3).kill();
+    let addresses = format!("{},{address}", cluster.addresses);
+    let mut fourth = Node::new(&cluster.dir, 4, &addresses, &["--join"]);
+    fourth.start();
+    eventually("node 4 serves", || fourth.put("/k", "v").status == 204);
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    fourth.wipe();
+
+    cluster.node_mut(3).start();
+    fourth.start();
+    eventually("node 3 connects", || cluster.node(3).log().contains("yet to complete its first"));
+    wait_for_refusal(&fourth, "waiting");
+
+    cluster.node_mut(1).start();
+    assert_eq!(fourth.wait().code(), Some(1));
+    assert_eq!(fourth.count_in_log("joined cluster"), 1);
+}
+
+/// Returns a cluster that node 1 has founded alone, with a second member and one key.
+fn grown_cluster() -> (Cluster, Node, String) {
+    let cluster = Cluster::started(1, &[]);
+    let address = format!("http://127.0.0.1:{}", free_port());
+    let addresses = format!("{},{address}", cluster.addresses);
+    let mut second = Node::new(&cluster.dir, 2, &addresses, &["--join"]);
+    second.start();
+    wait_for_refusal(&second, "waiting to be added");
+
+    eventually("node 2 is added", || cluster.node(1).post("/2", &address).status == 204);
+    eventually("node 2 serves", || second.put("/k", "v").status == 204);
+    (cluster, second, addresses)
+}
+
+#[test]
+fn only_founder_asks_the_other_nodes_in_its_flags() {
+    let (mut cluster, mut second, addresses) = grown_cluster();
+    second.kill();
+    cluster.node_mut(1).wipe();
+
+    let mut first = Node::new(&cluster.dir, 1, &addresses, &[]);
+    first.start();
+    wait_for_refusal(&first, "waiting for {n2}");
+    second.start();
+    assert_eq!(first.wait().code(), Some(1));
+}
+
+#[test]
+fn only_founder_halts_once_a_member_connects() {
+    let (mut cluster, _second, _) = grown_cluster();
+    cluster.node_mut(1).wipe();
+    cluster.node_mut(1).start();
+    assert_eq!(cluster.node_mut(1).wait().code(), Some(1));
+    assert!(cluster.node(1).log().contains("has lost its vote and log"));
+}
+
+#[test]
+fn failed_first_write_of_the_log_is_retried_at_the_next_start() {
+    let mut cluster = Cluster::new(1, "http", &[]);
+    let node = cluster.node_mut(1);
+
+    // A directory in the segment's place makes its first write fail, and no other.
+    node.start_with(&["--bootstrap"]);
+    assert!(node.wait().success());
+    let segment = node.directory.join("wal/0000000000000001.wal");
+    fs::create_dir_all(&segment).unwrap();
+    node.start();
+    assert_eq!(node.wait().code(), Some(1));
+    assert!(node.log().contains("(disk-failed): append of wal/"), "{}", node.log());
+
+    fs::remove_dir(segment).unwrap();
+    node.start();
+    eventually("the write succeeds", || node.put("/k", "v").status == 204);
+}
