@@ -18,6 +18,7 @@ use crate::address_book::AddressBook;
 use crate::cluster_id::{ClusterId, Founders};
 use crate::disk::{DataDir, DirState};
 use crate::first_start::{Invitation, Obstacle, Report};
+use crate::http::BodyBudget;
 use crate::log::LogRateLimiter;
 use crate::settings::ServerSettings;
 use crate::wire::{PeerFrame, RaftMessage};
@@ -92,8 +93,6 @@ pub(crate) const MAILBOX_EVENTS: usize = 16_384;
 /// The maximum total size of the messages in the driver's mailbox, and in each peer's send queue,
 /// in bytes. A queue can exceed this limit by at most one message.
 pub(crate) const QUEUE_BYTES: usize = 32 << 20;
-/// The limit on the total size of in-flight request bodies.
-const REQUEST_BYTES: usize = 128 << 20;
 
 /// An outgoing frame, with the permit that accounts for its memory while it is queued.
 pub(crate) type QueuedFrame = (PeerFrame, OwnedSemaphorePermit);
@@ -126,8 +125,7 @@ pub(crate) struct SharedState {
     mailbox: SyncSender<DriverEvent>,
     /// The mailbox's remaining capacity for messages, in bytes.
     mailbox_capacity: Arc<Semaphore>,
-    /// The remaining capacity for request bodies, in bytes.
-    pub(crate) request_capacity: Semaphore,
+    pub(crate) body_budget: BodyBudget,
     raft_status: Mutex<RaftStatus>,
     /// The total size of all keys and values.
     pub(crate) state_bytes: AtomicU64,
@@ -163,7 +161,7 @@ impl SharedState {
             rejection_log_limit: LogRateLimiter::default(),
             mailbox,
             mailbox_capacity: Arc::new(Semaphore::new(QUEUE_BYTES)),
-            request_capacity: Semaphore::new(REQUEST_BYTES),
+            body_budget: BodyBudget::new(),
             raft_status: Mutex::default(),
             state_bytes: AtomicU64::default(),
             address_book: Mutex::new(book),

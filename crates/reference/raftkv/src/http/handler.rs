@@ -6,11 +6,9 @@
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
-use std::time::Duration;
 
 use bytes::Bytes;
-use http_body_util::{BodyExt, LengthLimitError, Limited};
-use hyper::body::{Body, Incoming};
+use hyper::body::Incoming;
 use hyper::header::HeaderMap;
 use hyper::{Request as HttpRequest, StatusCode};
 use serde_json::{Value, json};
@@ -18,7 +16,7 @@ use squall_system::{
     AdminRequest, ConfChange, ConfTransition, NodeId, NodeSet, Op, OpKind, RaftStatus, ReadMode,
     Refusal, Reply, Request, SessionSeq,
 };
-use tokio::sync::{SemaphorePermit, oneshot};
+use tokio::sync::oneshot;
 use tokio::time::timeout;
 
 use super::{MAX_HEAD_BYTES, browser, response, route};
@@ -30,12 +28,6 @@ use crate::http::route::{HttpError, Route};
 use crate::shared::{DriverEvent, SharedState};
 use crate::url::Url;
 
-/// The maximum size of a request body, which equals the node's limit for values.
-const MAX_BODY_BYTES: usize = 1 << 20;
-
-/// Timeout for receiving a request body.
-const BODY_TIMEOUT: Duration = Duration::from_secs(10);
-
 /// Handles one request. If `is_overflow` is set, the connection limit has been reached and only
 /// `/health` is served.
 pub(super) async fn handle(
@@ -46,6 +38,9 @@ pub(super) async fn handle(
 ) -> HttpResponse {
     match attempt(shared, request, is_overflow).await {
         Ok(response) => response,
+        Err(error) if error.status == StatusCode::SERVICE_UNAVAILABLE => {
+            response::unavailable(shared, &error.reason)
+        }
         Err(error) => {
             if matches!(error.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
                 super::log_denial(shared, from, &error.reason);
@@ -89,14 +84,9 @@ async fn attempt(
             let mut capacity = None;
             if kind.takes_value() {
                 check_store_size(shared)?;
-                capacity = reserve_capacity(shared, &request);
-                if capacity.is_none() {
-                    return Ok(response::unavailable(
-                        shared,
-                        "the server is busy: too much request data is in flight",
-                    ));
-                }
-                value = body(request).await?;
+                let body = shared.body_budget.receive(request.into_body()).await?;
+                value = body.bytes;
+                capacity = Some(body.permit);
             }
             if kind == OpKind::Call {
                 service.check_call(&value).map_err(HttpError::bad_request)?;
@@ -112,7 +102,8 @@ async fn attempt(
         Route::List { prefix } => list(shared, prefix).await,
         Route::OpenSession => respond(shared, Request::OpenSession).await,
         Route::AddMember { id, learner, force } => {
-            let url = peer_address(shared, &body(request).await?)?;
+            let body = shared.body_budget.receive(request.into_body()).await?;
+            let url = peer_address(shared, &body.bytes)?;
             let change =
                 if learner { ConfChange::AddLearner(id) } else { ConfChange::AddVoter(id) };
             change_members(shared, change, Some(url), force).await
@@ -153,16 +144,6 @@ fn check_store_size(shared: &SharedState) -> Result<(), HttpError> {
              --state-bytes-max on every node"
     );
     Err(HttpError::new(StatusCode::INSUFFICIENT_STORAGE, reason))
-}
-
-/// Reserves memory for a request's body. The caller holds the permit until it has responded.
-fn reserve_capacity<'a>(
-    shared: &'a SharedState,
-    request: &HttpRequest<Incoming>,
-) -> Option<SemaphorePermit<'a>> {
-    let hint = request.body().size_hint();
-    let bytes = hint.upper().unwrap_or(u64::MAX).min(MAX_BODY_BYTES as u64);
-    shared.request_capacity.try_acquire_many(bytes as u32).ok()
 }
 
 fn default_read(shared: &SharedState) -> ReadMode {
@@ -314,32 +295,6 @@ fn session(headers: &HeaderMap) -> Result<Option<SessionSeq>, HttpError> {
         _ => {
             Err(HttpError::bad_request("Raftkv-Session and Raftkv-Sequence must be sent together"))
         }
-    }
-}
-
-/// Reads the request body, enforcing the size limit and timeout.
-async fn body(request: HttpRequest<Incoming>) -> Result<Bytes, HttpError> {
-    let too_large = || {
-        let reason = format!("the request body exceeds {MAX_BODY_BYTES} bytes");
-        HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, reason)
-    };
-
-    let body = request.into_body();
-    if body.size_hint().lower() > MAX_BODY_BYTES as u64 {
-        return Err(too_large());
-    }
-
-    let Ok(collected) = timeout(BODY_TIMEOUT, Limited::new(body, MAX_BODY_BYTES).collect()).await
-    else {
-        return Err(HttpError::new(
-            StatusCode::REQUEST_TIMEOUT,
-            "timed out reading the request body",
-        ));
-    };
-    match collected {
-        Ok(body) => Ok(body.to_bytes()),
-        Err(error) if error.is::<LengthLimitError>() => Err(too_large()),
-        Err(_) => Err(HttpError::bad_request("failed to read the request body")),
     }
 }
 

@@ -6,6 +6,7 @@
 //! The server uses `hyper` without a web framework, because keys are arbitrary bytes rather than
 //! text and there are few enough routes for one pure function.
 
+mod body;
 mod browser;
 mod handler;
 mod response;
@@ -31,6 +32,7 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::peers::Stream;
 use crate::shared::SharedState;
+pub(crate) use body::BodyBudget;
 
 /// Timeout for receiving a request's headers, which is also the idle timeout.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);

@@ -120,6 +120,25 @@ fn clients_are_rejected_while_every_connection_is_busy() {
 }
 
 #[test]
+fn stalled_uploads_do_not_block_other_writes() {
+    // Together, the uploads announce all the memory that there is for bodies. In the second round,
+    // they also fill all but a few bytes of it.
+    let head = b"PUT /k HTTP/1.1\r\nHost: localhost\r\nContent-Length: 1048576\r\n\r\n";
+    for sent_bytes in [1, (1 << 20) - 1] {
+        let cluster = Cluster::started(1, &[]);
+        let node = cluster.node(1);
+        let upload = [&head[..], &vec![b'v'; sent_bytes]].concat();
+        let _stalled: Vec<TcpStream> = (0..128).map(|_| send(node.port, &upload)).collect();
+
+        // Repeat the write, since the node may still be reading the uploads.
+        for _ in 0..10 {
+            let response = node.put("/other", &"v".repeat(1_000));
+            assert_eq!(response.status, 204, "{}", response.text());
+        }
+    }
+}
+
+#[test]
 #[ignore = "slow"]
 fn unfinished_body_times_out() {
     let cluster = Cluster::started(1, &[]);
