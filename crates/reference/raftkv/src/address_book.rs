@@ -3,8 +3,10 @@
 //! Peer addresses are part of the replicated state. Before a membership change is proposed, the new
 //! member's address is written to a reserved key ([`member_key`]). Every member therefore knows the
 //! address by the time it applies the change, and recovers it after a restart. Addresses also come
-//! from `--cluster` and, as a last resort, from a peer's handshake, which lets a node respond to a
-//! leader whose address it has not applied yet.
+//! from `--cluster`, and from a peer's handshake, in which it gives its own entry of that flag.
+//!
+//! Any of these may be out of date once a node has moved, so none overrides the others. A node tries
+//! them in turn, which is safe because the handshake shows who has answered.
 //!
 //! Before a member is removed, its record is marked as leaving, so that its peers can tell it about
 //! the removal if it reconnects later.
@@ -63,27 +65,30 @@ impl MemberRecord {
     }
 }
 
-/// Where a peer's address was learned from. The variants are in increasing order of precedence.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-enum AddressSource {
-    /// The peer's handshake.
-    Hello,
-    /// The `--cluster` flag.
-    Cluster,
-    /// The replicated store.
-    Store,
+/// The peer addresses that are known for one node.
+#[derive(Clone, Debug, Default)]
+struct Addresses {
+    /// The address at which the node last answered.
+    confirmed: Option<Url>,
+    /// The address in the replicated store.
+    stored: Option<Url>,
+    /// The address in `--cluster`.
+    listed: Option<Url>,
+    /// The address in the node's last handshake.
+    announced: Option<Url>,
 }
 
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct KnownAddress {
-    source: AddressSource,
-    url: Url,
+impl Addresses {
+    /// Iterates over the addresses in the order in which to try them. They may repeat.
+    fn iter(&self) -> impl Iterator<Item = &Url> {
+        [&self.confirmed, &self.stored, &self.listed, &self.announced].into_iter().flatten()
+    }
 }
 
 /// The addresses and disk IDs that a node knows for the other nodes.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct AddressBook {
-    known: BTreeMap<NodeId, KnownAddress>,
+    known: BTreeMap<NodeId, Addresses>,
     removed: NodeSet,
     /// The disk ID of each member. A disk ID is a random number that
     /// identifies a data directory.
@@ -97,7 +102,7 @@ impl AddressBook {
     pub(crate) fn new(cluster: &[Url]) -> Self {
         let mut book = AddressBook::default();
         for (id, url) in (1..).zip(cluster) {
-            book.learn(id, url, AddressSource::Cluster);
+            book.known.entry(id).or_default().listed = Some(url.clone());
         }
         book
     }
@@ -118,13 +123,29 @@ impl AddressBook {
         } else {
             self.removed.remove(id);
         }
-        self.learn(id, &record.url, AddressSource::Store) || changed
+
+        let addresses = self.known.entry(id).or_default();
+        let previous = addresses.stored.replace(record.url.clone());
+        if previous.as_ref().is_some_and(|previous| *previous != record.url) {
+            // The operator has given the node a new address.
+            addresses.confirmed = None;
+        }
+        changed || previous != addresses.stored
     }
 
-    /// Records the addresses from a peer's handshake. Returns true if its peer address changed.
+    /// Records the addresses from a peer's handshake. Always returns true, because the peer is
+    /// evidently running, so a link to it that is down should be retried at once.
     pub(crate) fn record_hello(&mut self, id: NodeId, url: &Url, client: &str) -> bool {
         self.record_client_url(id, client.to_owned());
-        self.learn(id, url, AddressSource::Hello)
+        self.known.entry(id).or_default().announced = Some(url.clone());
+        true
+    }
+
+    /// Records the address at which a node has answered. Always returns false, meaning that no peer
+    /// connection needs to be updated.
+    pub(crate) fn confirm_url(&mut self, id: NodeId, url: &Url) -> bool {
+        self.known.entry(id).or_default().confirmed = Some(url.clone());
+        false
     }
 
     /// Records a peer's client address. Always returns false, meaning that no peer connection needs
@@ -151,21 +172,20 @@ impl AddressBook {
         self.disk_id(id).is_some_and(|known| known != disk)
     }
 
-    fn learn(&mut self, id: NodeId, url: &Url, source: AddressSource) -> bool {
-        let better = self.known.get(&id).is_none_or(|known| {
-            source > known.source || source == known.source && known.url != *url
-        });
-        let moved = self.url(id) != Some(url);
-
-        if better {
-            self.known.insert(id, KnownAddress { source, url: url.clone() });
-        }
-        better && moved
+    /// Returns a node's most likely peer address.
+    pub(crate) fn url(&self, id: NodeId) -> Option<&Url> {
+        self.known.get(&id)?.iter().next()
     }
 
-    /// Returns a node's peer address.
-    pub(crate) fn url(&self, id: NodeId) -> Option<&Url> {
-        self.known.get(&id).map(|known| &known.url)
+    /// Returns a node's distinct peer addresses, in the order in which to try them.
+    pub(crate) fn urls(&self, id: NodeId) -> Vec<Url> {
+        let mut urls = Vec::new();
+        for url in self.known.get(&id).into_iter().flat_map(Addresses::iter) {
+            if !urls.contains(url) {
+                urls.push(url.clone());
+            }
+        }
+        urls
     }
 
     /// Returns a node's client address.
@@ -193,16 +213,19 @@ mod tests {
     }
 
     #[test]
-    fn higher_precedence_source_wins() {
-        let mut book = AddressBook::new(&[url(1), url(2)]);
-        assert!(!book.record_hello(1, &url(9), "c"));
-        assert_eq!((book.url(1), book.client_url(1)), (Some(&url(1)), Some("c")));
-        assert!(book.record_hello(3, &url(3), "c"));
+    fn every_address_is_tried_and_the_last_to_answer_comes_first() {
+        let mut book = AddressBook::new(&[url(1)]);
         let record = |port| MemberRecord { url: url(port), leaving: false };
-        assert!(book.apply_record(1, &record(11), true));
-        assert!(book.apply_record(3, &record(33), true));
-        assert!(book.apply_record(2, &record(222), true));
-        assert_eq!([1, 2, 3].map(|id| book.url(id).unwrap().port), [11, 222, 33]);
+        book.record_hello(1, &url(2), "c");
+        assert!(book.apply_record(1, &record(3), true));
+        assert_eq!(book.urls(1), [3, 1, 2].map(url));
+
+        book.confirm_url(1, &url(2));
+        assert!(!book.apply_record(1, &record(3), true));
+        assert_eq!(book.urls(1), [2, 3, 1].map(url));
+
+        assert!(book.apply_record(1, &record(4), true));
+        assert_eq!(book.urls(1), [4, 1, 2].map(url));
     }
 
     #[test]

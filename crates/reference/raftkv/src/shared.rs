@@ -146,6 +146,7 @@ impl SharedState {
     ) -> Self {
         let meta = directory.meta();
         let mut book = AddressBook::new(&settings.cluster);
+        book.confirm_url(settings.id, settings.own_url());
         for (id, disk) in meta.known_disks() {
             book.record_disk(id, disk);
         }

@@ -1,19 +1,18 @@
 //! Outgoing peer connections.
 //!
 //! There is one task for each node in the address book that has not been removed. It connects,
-//! sends queued frames, and reconnects with exponential backoff.
+//! sends queued frames, and reconnects with exponential backoff. Each attempt tries all of the
+//! node's known addresses.
 
-use std::collections::BTreeMap;
-use std::collections::btree_map::Entry;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use squall_system::NodeId;
+use squall_system::{NodeId, NodeSet};
 
 use tokio::net::TcpStream;
 use tokio::sync::{Semaphore, mpsc};
-use tokio::time::{Instant, interval, sleep, timeout};
+use tokio::time::{Instant, interval, timeout};
 
 use super::handshake::{self, Answer, HandshakeError};
 use super::{Connection, PeerTls, Stream};
@@ -40,7 +39,6 @@ pub(super) struct PeerLink {
     pub(super) shared: Arc<SharedState>,
     pub(super) tls: Option<PeerTls>,
     pub(super) peer: NodeId,
-    pub(super) url: Url,
     pub(super) up: Arc<AtomicBool>,
 }
 
@@ -53,49 +51,38 @@ pub(super) async fn run(link: PeerLink, mut frames: mpsc::Receiver<QueuedFrame>)
     // The node assumes that a peer is connected until told otherwise, and would retain log entries
     // for it.
     link.set_up(false);
+    let mut book = link.shared.watch_address_book();
     loop {
-        let connected = timeout(HANDSHAKE_TIMEOUT, link.connect()).await;
-        let failure = match connected {
-            Ok(Ok(connection)) => {
+        book.mark_unchanged();
+        let connected = try_addresses(&link.shared, link.peer, |url| link.connect(url)).await;
+        match connected {
+            Ok((url, connection)) => {
                 backoff = BACKOFF_RANGE[0];
                 last_logged.clear();
+                link.shared.update_address_book(|book| book.confirm_url(link.peer, &url));
                 link.set_up(true);
-                slog::info!(log, "connected to node {} at {}", link.peer, link.url);
+                slog::info!(log, "connected to node {} at {url}", link.peer);
+
                 let ended = link.run(connection, &mut frames).await;
                 link.set_up(false);
                 let Err(broken) = ended else { return };
-                slog::info!(
-                    log,
-                    "lost the connection to node {} at {}: {broken}",
-                    link.peer,
-                    link.url
-                );
-                None
+                slog::info!(log, "lost the connection to node {} at {url}: {broken}", link.peer);
+                book.mark_unchanged();
             }
-            Ok(Err(HandshakeError::Expelled(why))) => {
-                link.shared.post(DriverEvent::Expelled { by: link.peer, why });
-                Some(HandshakeError::Expelled(why).to_string())
+            // Log each distinct reason once, rather than once per attempt.
+            Err(failure) if failure == last_logged => {}
+            Err(failure) => {
+                slog::warn!(log, "cannot reach node {} at {failure}", link.peer);
+                last_logged = failure;
             }
-            Ok(Err(HandshakeError::Foreign(reason))) => {
-                link.shared.post(DriverEvent::ForeignPeer { peer: link.peer });
-                Some(reason)
-            }
-            Ok(Err(failure)) => Some(failure.to_string()),
-            Err(_) => Some("handshake timed out".to_owned()),
-        };
-
-        // Log each distinct reason once, rather than once per attempt.
-        if let Some(failure) = failure
-            && failure != last_logged
-        {
-            slog::warn!(log, "cannot reach node {} at {}: {failure}", link.peer, link.url);
-            last_logged = failure;
         }
 
         if !link.discard(&mut frames) {
             return;
         }
-        sleep(backoff).await;
+
+        // Retry at once if the peer connects to this node, or gets a new address.
+        let _ = timeout(backoff, book.changed()).await;
         backoff = (backoff * 2).min(BACKOFF_RANGE[1]);
     }
 }
@@ -104,19 +91,41 @@ pub(super) async fn run(link: PeerLink, mut frames: mpsc::Receiver<QueuedFrame>)
 ///
 /// # Errors
 ///
-/// Returns the peer's address, and the reason why it gave no answer.
+/// Returns each of the peer's addresses, with the reason why it gave no answer.
 pub(crate) async fn ask(
     shared: &SharedState,
     tls: Option<&PeerTls>,
     peer: NodeId,
 ) -> Result<Answer, String> {
-    let url = shared.address_book(|book| book.url(peer).cloned()).expect("the peer is known");
-    shared.settings.check_dialable(&url)?;
-    let asked = async { handshake::ask(shared, peer, open(tls, &url).await?).await };
-    match timeout(HANDSHAKE_TIMEOUT, asked).await {
-        Ok(answer) => answer.map_err(|failure| format!("{url}: {failure}")),
-        Err(_) => Err(format!("{url}: handshake timed out")),
+    let ask_at = |url| async move { handshake::ask(shared, peer, open(tls, &url).await?).await };
+    let (_, answer) = try_addresses(shared, peer, ask_at).await?;
+    Ok(answer)
+}
+
+/// Attempts a handshake at each of a peer's addresses, and returns the first success.
+///
+/// # Errors
+///
+/// Returns each address, with the reason why it failed.
+async fn try_addresses<T, Attempt: Future<Output = Result<T, HandshakeError>>>(
+    shared: &SharedState,
+    peer: NodeId,
+    attempt: impl Fn(Url) -> Attempt,
+) -> Result<(Url, T), String> {
+    let mut failures = Vec::new();
+    for url in shared.address_book(|book| book.urls(peer)) {
+        if let Err(reason) = shared.settings.check_dialable(&url) {
+            failures.push(reason);
+            continue;
+        }
+
+        match timeout(HANDSHAKE_TIMEOUT, attempt(url.clone())).await {
+            Ok(Ok(outcome)) => return Ok((url, outcome)),
+            Ok(Err(failure)) => failures.push(format!("{url}: {failure}")),
+            Err(_) => failures.push(format!("{url}: handshake timed out")),
+        }
     }
+    Err(failures.join("; nor at "))
 }
 
 async fn open(tls: Option<&PeerTls>, url: &Url) -> std::io::Result<Stream> {
@@ -129,9 +138,20 @@ async fn open(tls: Option<&PeerTls>, url: &Url) -> std::io::Result<Stream> {
 }
 
 impl PeerLink {
-    async fn connect(&self) -> Result<Connection, HandshakeError> {
-        let stream = open(self.tls.as_ref(), &self.url).await?;
-        handshake::dial(&self.shared, self.peer, stream).await
+    /// Connects to the peer at `url`, and tells the driver if it is expelled or in another cluster.
+    async fn connect(&self, url: Url) -> Result<Connection, HandshakeError> {
+        let stream = open(self.tls.as_ref(), &url).await?;
+        let connected = handshake::dial(&self.shared, self.peer, stream).await;
+        match connected {
+            Err(HandshakeError::Expelled(why)) => {
+                self.shared.post(DriverEvent::Expelled { by: self.peer, why });
+            }
+            Err(HandshakeError::Foreign(_)) => {
+                self.shared.post(DriverEvent::ForeignPeer { peer: self.peer });
+            }
+            _ => {}
+        }
+        connected
     }
 
     fn set_up(&self, up: bool) {
@@ -223,26 +243,19 @@ impl PeerLink {
 /// Maintains a link to every peer in the address book, until the future is dropped.
 pub(crate) async fn maintain_links(shared: Arc<SharedState>, tls: Option<PeerTls>) {
     let mut book = shared.watch_address_book();
-    let mut dialed: BTreeMap<NodeId, Url> = BTreeMap::new();
+    let mut dialed = NodeSet::EMPTY;
     loop {
         book.mark_unchanged();
-        let wanted_links = wanted_links(&shared);
+        let wanted = wanted_links(&shared);
 
         // Dropping a link's outbox makes it send its remaining frames and exit.
-        dialed.retain(|id, url| {
-            let stays = wanted_links.get(id) == Some(url);
-            if !stays {
-                shared.outboxes().remove(id);
-            }
-            stays
-        });
-
-        for (id, url) in wanted_links {
-            if let Entry::Vacant(slot) = dialed.entry(id) {
-                start_link(&shared, tls.as_ref(), id, url.clone());
-                slot.insert(url);
-            }
+        for id in dialed.difference(wanted).iter() {
+            shared.outboxes().remove(&id);
         }
+        for id in wanted.difference(dialed).iter() {
+            start_link(&shared, tls.as_ref(), id);
+        }
+        dialed = wanted;
 
         if book.changed().await.is_err() {
             return;
@@ -250,24 +263,18 @@ pub(crate) async fn maintain_links(shared: Arc<SharedState>, tls: Option<PeerTls
     }
 }
 
-fn wanted_links(shared: &SharedState) -> BTreeMap<NodeId, Url> {
+fn wanted_links(shared: &SharedState) -> NodeSet {
     shared.address_book(|book| {
         let others = book.ids().iter().filter(|&id| id != shared.settings.id);
-        let wanted_links = others.filter(|&id| !book.is_removed(id));
-        wanted_links.filter_map(|id| Some((id, book.url(id)?.clone()))).collect()
+        others.filter(|&id| !book.is_removed(id)).collect()
     })
 }
 
-fn start_link(shared: &Arc<SharedState>, tls: Option<&PeerTls>, peer: NodeId, url: Url) {
-    if let Err(reason) = shared.settings.check_dialable(&url) {
-        slog::error!(shared.log, "not connecting to node {peer}: {reason}");
-        return;
-    }
-
+fn start_link(shared: &Arc<SharedState>, tls: Option<&PeerTls>, peer: NodeId) {
     let (queue, frames) = mpsc::channel(QUEUE_FRAMES);
     let up = Arc::new(AtomicBool::new(false));
     let capacity = Arc::new(Semaphore::new(QUEUE_BYTES));
     shared.outboxes().insert(peer, Outbox { queue, capacity, up: Arc::clone(&up) });
-    let link = PeerLink { shared: Arc::clone(shared), tls: tls.cloned(), peer, url, up };
+    let link = PeerLink { shared: Arc::clone(shared), tls: tls.cloned(), peer, up };
     tokio::spawn(run(link, frames));
 }

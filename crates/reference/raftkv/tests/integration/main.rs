@@ -14,6 +14,7 @@ mod http_api;
 mod invalid_input;
 mod large;
 mod lost_disks;
+mod moves;
 mod operations;
 mod peers;
 mod sizes;
