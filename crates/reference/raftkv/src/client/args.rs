@@ -156,8 +156,8 @@ pub(crate) enum ConfCommand {
         /// Add the node as a non-voting learner
         #[arg(long)]
         learner: bool,
-        /// Proceed even if the change would leave the cluster without a connected majority of
-        /// voters
+        /// Proceed even if the ID or the URL already belongs to a member, or the change would leave
+        /// the cluster without a connected majority of voters
         #[arg(long)]
         force: bool,
         #[command(flatten)]

@@ -193,6 +193,8 @@ impl Driver {
         self.shared.members_known.notify_one();
 
         loop {
+            // Publish the status before the replies, so that it is never older than a reply.
+            self.shared.set_raft_status(self.node.raft_status());
             if let Some(halt) = self.perform() {
                 return halt;
             }
@@ -200,7 +202,6 @@ impl Driver {
                 return halt;
             }
 
-            self.shared.set_raft_status(self.node.raft_status());
             self.shared.state_bytes.store(self.node.state_size_bytes(), Relaxed);
             if let Some(halt) = self.halt.take() {
                 return halt;

@@ -1,11 +1,13 @@
 //! Request handlers.
 //!
 //! Besides passing operations to the node, the handlers serve the status and health endpoints, and
-//! reject membership changes that would leave the cluster without a connected majority.
+//! reject membership changes that confuse two nodes, or would leave the cluster without a connected
+//! majority.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
+use std::time::Duration;
 
 use bytes::Bytes;
 use hyper::body::Incoming;
@@ -17,16 +19,20 @@ use squall_system::{
     Refusal, Reply, Request, SessionSeq,
 };
 use tokio::sync::oneshot;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 
 use super::{MAX_HEAD_BYTES, browser, response, route};
-use crate::address_book::MemberRecord;
+use crate::address_book::{MemberRecord, member_key};
 use crate::args::CompatMode;
 use crate::http::response::HttpResponse;
 use crate::http::response::KeyListing;
 use crate::http::route::{HttpError, Route};
 use crate::shared::{DriverEvent, SharedState};
 use crate::url::Url;
+
+/// How long a membership change waits for the connections that its quorum needs. A node that has just
+/// started may know a leader before it has reached all of its peers.
+const CONNECT_GRACE: Duration = Duration::from_millis(1_500);
 
 /// Handles one request. If `is_overflow` is set, the connection limit has been reached and only
 /// `/health` is served.
@@ -224,10 +230,63 @@ async fn change_members(
         return response::empty(StatusCode::NO_CONTENT);
     }
 
-    match check_quorum(shared, change) {
-        Err(error) if !force => response::error(&error),
-        _ => propose_change(shared, change, url).await,
+    if !force && let Err(refusal) = check_change(shared, change, url.as_ref()).await {
+        return *refusal;
     }
+    propose_change(shared, change, url).await
+}
+
+/// Rejects a membership change that is probably a mistake.
+async fn check_change(
+    shared: &SharedState,
+    change: ConfChange,
+    url: Option<&Url>,
+) -> Result<(), Box<HttpResponse>> {
+    // This node may be behind, for example just after a start. A linearizable read brings its
+    // membership and its address book up to date.
+    let op = Op::Get { key: member_key(change.node()) };
+    let read = Request::Op { op, read: ReadMode::ReadIndex, session: None };
+    match submit(shared, read).await? {
+        Reply::Ok { .. } => {}
+        failed => return Err(Box::new(response::reply(shared, failed))),
+    }
+
+    let refusal = |error| Box::new(response::error(&error));
+    if let Some(url) = url {
+        check_address(shared, change.node(), url).map_err(refusal)?;
+    }
+
+    let deadline = Instant::now() + CONNECT_GRACE;
+    while check_quorum(shared, change).is_err() && Instant::now() < deadline {
+        sleep(Duration::from_millis(20)).await;
+    }
+    check_quorum(shared, change).map_err(refusal)
+}
+
+/// Rejects adding node `id` at `url` if either already belongs to a member, unless both do.
+///
+/// # Errors
+///
+/// Returns 409, with the member and its address.
+fn check_address(shared: &SharedState, id: NodeId, url: &Url) -> Result<(), HttpError> {
+    let view = shared.raft_status();
+    for member in view.voters.union(view.outgoing).union(view.learners).iter() {
+        let Some(known) = shared.address_book(|book| book.url(member).cloned()) else { continue };
+        let advice = if member == id && known != *url {
+            "give a new node an unused id"
+        } else if member != id && known == *url {
+            "remove that member first, or give the new node another address"
+        } else {
+            continue;
+        };
+
+        let reason = format!(
+            "node {member} is already a member, at {known}; {advice}. To proceed anyway, pass \
+             --force or add ?force to the URL"
+        );
+        return Err(HttpError::new(StatusCode::CONFLICT, reason));
+    }
+    Ok(())
 }
 
 async fn propose_change(

@@ -123,7 +123,7 @@ fn learner_can_be_added_readdressed_and_removed() {
     assert!(members.contains("\"voter\": false"), "{members}");
     assert_eq!(node.put("/k", "one vote is enough").status, 204);
     // Adding the same member with another URL changes only its address.
-    assert_eq!(node.post("/v1/members/2?learner", "http://127.0.0.1:10").status, 204);
+    assert_eq!(node.post("/v1/members/2?learner&force", "http://127.0.0.1:10").status, 204);
     eventually("the new address is listed", || {
         node.get("/v1/members").text().contains("http://127.0.0.1:10\"")
     });

@@ -8,7 +8,7 @@ use std::os::unix::fs::PermissionsExt;
 use std::thread::sleep;
 use std::time::Duration;
 
-use crate::support::{Cluster, TIMEOUT, TempDir, curl, eventually, free_port, raftkv};
+use crate::support::{Cluster, Node, TIMEOUT, TempDir, curl, eventually, free_port, raftkv};
 
 #[test]
 fn oversized_requests_are_rejected() {
@@ -86,6 +86,42 @@ fn change_that_would_lose_quorum_is_rejected() {
     assert_eq!(refused.status, 409);
     assert!(refused.text().contains("2 of 4 voters would be connected"), "{}", refused.text());
     assert_eq!(node.post("/4?force", "http://127.0.0.1:9").status, 204);
+}
+
+#[test]
+fn id_or_address_of_a_member_cannot_be_added_again() {
+    let cluster = Cluster::started(1, &[]);
+    let node = cluster.node(1);
+    let [second, third] = [(); 2].map(|()| format!("http://127.0.0.1:{}", free_port()));
+    assert_eq!(node.post("/v1/members/2?learner", &second).status, 204);
+
+    for (id, address, member) in
+        [(2, &third, 2), (3, &second, 2), (1, &third, 1), (3, &cluster.addresses, 1)]
+    {
+        let refused = node.post(&format!("/v1/members/{id}"), address);
+        assert_eq!(refused.status, 409, "{id} {address}");
+        assert!(refused.text().contains(&format!("node {member} is already a member")));
+    }
+
+    // A retry is harmless, and the address of a removed member is free.
+    assert_eq!(node.post("/v1/members/2?learner", &second).status, 204);
+    assert_eq!(node.delete("/v1/members/2").status, 204);
+    assert_eq!(node.post("/v1/members/3?learner", &second).status, 204);
+}
+
+#[test]
+fn harmless_change_is_not_refused_just_after_a_start() {
+    let mut cluster = Cluster::started(3, &[]);
+    cluster.nodes.iter_mut().for_each(Node::kill);
+    cluster.node_mut(1).start();
+    eventually("node 1 listens", || cluster.node(1).get("/health").status == 503);
+
+    // Node 1 can't know yet whether its peers are running, so the client must be told to retry.
+    let address = format!("http://127.0.0.1:{}", free_port());
+    assert_eq!(cluster.node(1).post("/4", &address).status, 503);
+
+    cluster.nodes[1..].iter_mut().for_each(Node::start);
+    eventually("node 4 is added", || cluster.node(1).post("/4", &address).status == 204);
 }
 
 /// Opens a connection and sends `bytes` on it.
