@@ -30,6 +30,26 @@ fn leader_transfers_leadership_before_stopping() {
 }
 
 #[test]
+fn write_forwarded_to_a_former_leader_does_not_wait_for_its_timeout() {
+    let mut cluster = Cluster::started(3, &["--request-millis", "600000"]);
+
+    // Killing the leader drops a write as surely as stopping it at the wrong moment. On a busy
+    // machine, the follower may notice before the write arrives.
+    eventually("a write is answered because the leader changed", || {
+        let leader = cluster.node(1).wait_for_leader();
+        let follower = leader % 3 + 1;
+        cluster.node(follower).wait_for_leader();
+        cluster.node_mut(leader).kill();
+        let response = cluster.node(follower).put("/k", "v");
+        assert!(!response.text().contains("timed out"), "{response:?}");
+
+        cluster.node_mut(leader).start();
+        let is_unknown = response.header("raftkv-outcome") == Some("unknown");
+        is_unknown && response.text().contains("the leader changed")
+    });
+}
+
+#[test]
 fn deploy_files_use_only_existing_flags() {
     let help = String::from_utf8(raftkv(&["--help"]).stdout).unwrap();
     for (file, start) in [
