@@ -20,3 +20,4 @@ mod peers;
 mod sizes;
 mod support;
 mod tutorial;
+mod upgrade;
