@@ -233,9 +233,9 @@ impl SharedState {
         *lock(&self.obstacle)
     }
 
-    /// Sets the reason why Raft isn't running yet, and returns the previous one.
-    pub(crate) fn replace_obstacle(&self, obstacle: Option<Obstacle>) -> Option<Obstacle> {
-        std::mem::replace(&mut lock(&self.obstacle), obstacle)
+    /// Sets the reason why Raft isn't running yet.
+    pub(crate) fn set_obstacle(&self, obstacle: Option<Obstacle>) {
+        *lock(&self.obstacle) = obstacle;
     }
 
     /// Queues an event for the driver. Returns false if the mailbox is full or the driver has

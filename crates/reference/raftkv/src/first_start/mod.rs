@@ -18,7 +18,7 @@ use std::time::Duration;
 use serde::{Deserialize, Serialize};
 use squall_system::{Halt, NodeId, NodeSet, RaftStatus};
 use tokio::task::JoinSet;
-use tokio::time::sleep;
+use tokio::time::{Instant, sleep};
 
 use crate::cluster_id::{ClusterId, Founders};
 use crate::disk::DirState;
@@ -29,6 +29,9 @@ use founding::Step;
 
 /// The initial and maximum delay between two questions to a peer.
 const BACKOFF_RANGE: [Duration; 2] = [Duration::from_millis(10), Duration::from_millis(250)];
+
+/// How long a node waits without a warning. Nodes that start together always wait briefly.
+const QUIET_PERIOD: Duration = Duration::from_secs(1);
 
 /// A node's description of its own data directory, which is part of every handshake.
 #[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
@@ -155,6 +158,8 @@ impl fmt::Display for Obstacle {
 pub(crate) async fn run(shared: &Arc<SharedState>, tls: Option<&PeerTls>) -> Result<(), Halt> {
     let mut survey = Survey::default();
     let mut book = shared.watch_address_book();
+    let start = Instant::now();
+    let mut last_logged = None;
     loop {
         let obstacle = if shared.settings.is_joining {
             try_join(shared, &survey.reports)
@@ -162,11 +167,13 @@ pub(crate) async fn run(shared: &Arc<SharedState>, tls: Option<&PeerTls>) -> Res
             try_found(shared, &survey.reports)
         };
         let obstacle = obstacle.map_err(disk_failed)?;
-        let previous = shared.replace_obstacle(obstacle);
-        match obstacle {
-            None => return Ok(()),
-            Some(obstacle) if previous != Some(obstacle) => slog::warn!(shared.log, "{obstacle}"),
-            Some(_) => {}
+        shared.set_obstacle(obstacle);
+        let Some(obstacle) = obstacle else { return Ok(()) };
+
+        let is_quiet = start.elapsed() < QUIET_PERIOD;
+        if !is_quiet && last_logged != Some(obstacle) {
+            slog::warn!(shared.log, "{obstacle}");
+            last_logged = Some(obstacle);
         }
 
         // A joining node learns further addresses from the members that connect to it.
@@ -177,6 +184,7 @@ pub(crate) async fn run(shared: &Arc<SharedState>, tls: Option<&PeerTls>) -> Res
                 survey.record(shared, peer, answer)?;
             }
             _ = book.changed() => {}
+            () = sleep(QUIET_PERIOD), if is_quiet => {}
         }
     }
 }
