@@ -421,18 +421,87 @@ fn record_lock_does_not_cover_another_file() {
     assert_eq!(locks.log()[..2], ["0", "0"]);
 }
 
+/// Returns whether this is a process that runs only the current test. Otherwise, runs it in one.
+fn is_alone() -> bool {
+    const CHILD: &str = "SQUALL_TEST_CHILD";
+    if std::env::var_os(CHILD).is_some() {
+        return true;
+    }
+
+    let mut child = std::process::Command::new(std::env::current_exe().unwrap());
+    child.args(["--exact", std::thread::current().name().unwrap()]).env(CHILD, "1");
+    let output = child.output().unwrap();
+    assert!(output.status.success(), "{output:?}");
+    false
+}
+
+#[test]
+#[expect(unsafe_code)]
+fn raw_lock_does_not_outlive_close() {
+    // Other tests would compete for the real descriptor.
+    if !is_alone() {
+        return;
+    }
+
+    let locks = script(async |node, log| {
+        // Like redb, bypass libc's functions, so that the real descriptor gets the lock.
+        let record_lock = |file: &File, command: i32| {
+            // SAFETY: All zeros are a valid `flock`, which covers the whole file.
+            let lock = libc::flock { l_type: libc::F_WRLCK as _, ..unsafe { std::mem::zeroed() } };
+            // SAFETY: The pointer refers to a local variable.
+            unsafe { libc::syscall(libc::SYS_fcntl, file.as_raw_fd(), command, &raw const lock) }
+        };
+        let mut numbers = BTreeSet::new();
+
+        // On one descriptor, each of these kinds of lock conflicts with the previous one.
+        for command in [libc::F_SETLK, libc::F_OFD_SETLK, libc::F_SETLK] {
+            let file = File::create(node.data_dir().join("file"))?;
+            let fd = file.as_raw_fd();
+            let locks_before = fs::read_to_string(format!("/proc/self/fdinfo/{fd}"))?;
+            // SAFETY: The call has no pointers.
+            let result = unsafe { libc::syscall(libc::SYS_flock, fd, libc::LOCK_EX) };
+            log.push((locks_before.contains("lock:"), result, record_lock(&file, command)));
+            numbers.insert(fd);
+        }
+        log.push(numbers.len());
+        Ok(())
+    });
+    assert_eq!(locks.log(), ["(false, 0, 0)", "(false, 0, 0)", "(false, 0, 0)", "1"]);
+}
+
+#[test]
+#[expect(unsafe_code)]
+fn closing_a_file_twice_does_not_affect_later_files() {
+    // As on Linux, the second call could close a file of another test.
+    if !is_alone() {
+        return;
+    }
+
+    let closes = script(async |node, log| {
+        let create = |name| File::create(node.data_dir().join(name));
+        let fd = create("closed")?.as_raw_fd();
+        // SAFETY: No other thread opens files.
+        unsafe { libc::close(fd) };
+
+        // A real file takes the number, which no simulated file may then have.
+        let mut real = File::open("/dev/zero")?;
+        let [first, second] = [create("first")?, create("second")?];
+        let numbers = BTreeSet::from([&real, &first, &second].map(File::as_raw_fd));
+        log.push((real.as_raw_fd() == fd, numbers.len(), real.read(&mut [1])?));
+        Ok(())
+    });
+    assert_eq!(closes.log(), ["(true, 3, 1)"]);
+}
+
 /// A C++ engine such as RocksDB joins its threads in a static destructor.
 #[test]
 #[expect(unsafe_code)]
 fn engine_that_blocks_in_c_does_not_keep_the_executable_from_exiting() {
-    const CHILD: &str = "SQUALL_TEST_CHILD";
     extern "C" fn join_threads() {
         std::process::abort();
     }
-    if std::env::var_os(CHILD).is_none() {
-        let mut child = std::process::Command::new(std::env::current_exe().unwrap());
-        let output = child.arg(std::thread::current().name().unwrap()).env(CHILD, "1").output();
-        return assert!(output.as_ref().unwrap().status.success(), "{output:?}");
+    if !is_alone() {
+        return;
     }
     let waits = script(|_, _| async move {
         // SAFETY: Neither call has preconditions.
