@@ -5,16 +5,15 @@
 //! open, memory maps, timestamps, and volumes that are not durable. It is also the page cache. It
 //! copies the disk's files when it is mounted, and serves all reads from that copy.
 //!
-//! A host modifies the file system in three steps, so that it can choose how to wait for the disk:
+//! A host modifies the file system in two steps, so that it can choose how to wait for the disk:
 //!
 //! 1. A method such as [`FileSystem::write`] checks the operation and returns a [`Change`]. This
 //!    has no effect yet, so the host may also drop the change and try again later.
-//! 2. The host performs the change's [effects](Change::take_effects), if there are any.
-//! 3. [`FileSystem::finish`] applies the change if the disk has accepted it.
+//! 2. If the change has [effects](Change::effects), a [`DiskQueue`] takes it to the disk, and applies
+//!    it once the disk has accepted it. Otherwise, [`FileSystem::finish`] applies it at once.
 //!
-//! Only one change that has effects may be in flight at a time. The effects refer to files by their
-//! current paths, so a trace shows exactly the names that the program uses. A host can
-//! [split off](Change::split_off_sync) a sync, which later changes then needn't wait for.
+//! Apart from syncs, only one change that has effects may be in flight at a time. The effects refer
+//! to files by their current paths, so a trace shows exactly the names that the program uses.
 //!
 //! ```
 //! use squall_posix::fs::{Directory, FileSystem, Follow, Place, Volume};
@@ -23,11 +22,11 @@
 //! fs.add_volume("/tmp", Volume::Temporary, 0);
 //! let Place::Own(entry) = fs.resolve(&Directory::root(), "/tmp/a", Follow::Yes)? else { panic!() };
 //! let creation = fs.open(&entry, libc::O_CREAT | libc::O_RDWR, 0o600)?;
-//! let inode = fs.finish(creation, Ok(()), 0)?;
+//! let inode = fs.finish(creation, None, 0)?;
 //! let file = fs.open_file(inode);
 //!
 //! let write = fs.write(&file, None, libc::O_RDWR, b"hello".to_vec())?;
-//! assert_eq!(fs.finish(write, Ok(()), 0)?, 5);
+//! assert_eq!(fs.finish(write, None, 0)?, 5);
 //! assert_eq!(fs.read(&file, 1, 100)?, b"ello");
 //! # Ok::<(), squall_posix::fs::Errno>(())
 //! ```
@@ -42,6 +41,8 @@ mod mapping;
 mod names;
 mod open_file;
 mod path;
+mod queue;
+mod sync_errors;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -58,6 +59,7 @@ use inode::Inode;
 pub use inode::{Handle, InodeId, Metadata};
 pub use open_file::{DirectoryEntry, OpenFile};
 pub use path::{Directory, Entry, Follow, Place};
+pub use queue::{DiskQueue, Finished, Submission};
 pub use squall_system::FileKind;
 
 /// The maximum length of a path on the simulated disk or of a symbolic link's target, in bytes.
@@ -183,6 +185,7 @@ impl FileSystem {
                 let id = self.add_inode(file.kind.clone(), file.mode.unwrap_or(0o700), root, now);
                 self.modify_contents(id, |contents| *contents = file.contents.clone());
                 self.inode_mut(id).stored_len = file.contents.len();
+                self.inode_mut(id).may_have_lost_pages = true;
                 id
             };
 

@@ -72,6 +72,14 @@ pub trait Files {
         self.check_read(path, range)
     }
 
+    /// Evicts the data that failed syncs have dropped from a file's cache, so that reads return the
+    /// bytes that are on the disk. Returns whether there was any.
+    #[doc(hidden)]
+    fn evict_lost_pages(&self, path: &FilePath) -> bool {
+        let _ = path;
+        false
+    }
+
     /// Returns all files and directories, or `None` if the host doesn't support this. Only the
     /// simulator does.
     fn tree(&self) -> Option<FileTree> {

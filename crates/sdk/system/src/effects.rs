@@ -477,6 +477,13 @@ impl DiskHandle {
         self.calls.files().check_map(path, range)
     }
 
+    /// Evicts the data that failed syncs have dropped. See [`Files::evict_lost_pages`].
+    #[doc(hidden)]
+    #[must_use]
+    pub fn evict_lost_pages(&self, path: &FilePath) -> bool {
+        self.calls.files().evict_lost_pages(path)
+    }
+
     /// Returns all files and directories. See [`Files::tree`]. Effects that were pushed directly
     /// and are still queued may be missing.
     #[must_use]

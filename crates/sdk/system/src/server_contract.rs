@@ -1,7 +1,9 @@
-//! The part of a contract that only server binaries have.
+//! The part of a contract that only Squall's own hosts set, mostly for server binaries.
 //!
 //! **This module is internal to Squall**, and may change in any release. Its values come from a
 //! server's description and trial, so an adapter never sets them.
+
+use std::any::Any;
 
 use crate::{Nanos, NodeId, NodeSet, OpKinds, Refusal};
 
@@ -26,11 +28,11 @@ pub struct ServerContract {
     /// The patterns of the files and directories that a power failure leaves intact, because the server
     /// doesn't sync them by design.
     pub unsynced_files: &'static [&'static str],
-    /// Whether each node is a whole machine with a Linux kernel.
+    /// Whether each node is a machine with a Linux kernel, as for servers and tokio applications.
     ///
     /// Its `now` is a monotonic time, and it derives its wall clock from the jumps. A sync that it
     /// submits on its own holds up no later submission, and may complete after it. Its
-    /// [`NetworkStack`] tells the peers that its server has ended, and the simulator doesn't.
+    /// [`NetworkStack`] tells the peers that its process has ended, and the simulator doesn't.
     pub has_kernel: bool,
     /// Whether the cluster adds the nodes that it discovers, without being asked. It may then also
     /// undo a removal.
@@ -82,11 +84,26 @@ pub enum Replacement {
     Restart,
 }
 
-/// The network stack of a machine whose server has ended. It finishes the server's connections and
+/// The network stack of a machine whose process has ended. It finishes the connections and
 /// refuses new ones, until the node restarts or loses power.
-pub trait NetworkStack<M> {
+pub trait NetworkStack<M>: Any {
+    /// Returns whether `message` is a packet. Any other message needs a process, so the simulator drops
+    /// it, and tells its sender that the node is down.
+    fn is_packet(&self, message: &M) -> bool {
+        let _ = message;
+        true
+    }
+
     /// Handles the timers that are due at the local time `now`, and a packet with its sender.
     fn run(&mut self, now: Nanos, arrival: Option<(NodeId, M)>) -> StackTurn<M>;
+}
+
+/// The state of a machine with a kernel, as its new process finds it.
+pub struct MachineState<M> {
+    /// The sum of the jumps of its wall clock, in nanoseconds.
+    pub clock_jumps: i64,
+    /// The stack that the previous process has left, unless the power has failed since.
+    pub network_stack: Option<Box<dyn NetworkStack<M>>>,
 }
 
 /// The result of [`NetworkStack::run`].

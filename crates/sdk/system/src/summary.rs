@@ -149,6 +149,10 @@ macro_rules! setters {
 }
 
 impl MessageSummary {
+    /// The name of a TCP segment with data, which may be a part of any Raft message.
+    #[doc(hidden)]
+    pub const STREAM_DATA: &str = "TcpData";
+
     /// Creates a summary of a message of the given kind. The size defaults to 64 bytes, and all
     /// optional fields are unset.
     #[inline]

@@ -22,7 +22,7 @@ pub trait Rpc: Message {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[non_exhaustive]
 pub enum RpcError {
-    /// The recipient is down, or the connection to it was lost.
+    /// The recipient's process has ended. A machine without power doesn't answer at all.
     #[error("n{0} is unreachable")]
     Unreachable(NodeId),
     /// The recipient dropped the [`Responder`].

@@ -3,9 +3,8 @@
 use std::convert::Infallible;
 use std::rc::Rc;
 
-use squall_system::{BootContext, DiskError, Effects, Nanos};
+use squall_system::{BootContext, DiskFailure, DiskHandle, Nanos};
 
-use crate::message::Packet;
 use crate::{Application, Node};
 
 pub(crate) struct Process {
@@ -14,22 +13,18 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    pub(crate) fn start<A: Application>(
-        _: &A::Config,
-        _: BootContext,
-        _: &Effects<Packet>,
-    ) -> Result<Rc<Self>, String> {
+    pub(crate) fn start<A: Application>(_: &A::Config, _: BootContext) -> Result<Rc<Self>, String> {
         Err("tokio simulations are unavailable on this platform: they require Linux with a \
              dynamically linked glibc, on x86-64 or AArch64; run the tests in a container, for \
              example with `docker run --rm -v \"$PWD\":/src -w /src rust cargo test`"
             .to_owned())
     }
 
-    pub(crate) fn advance(&self, _: Nanos) -> Nanos {
-        match self.never {}
-    }
+    pub(crate) fn set_up(&self, _: DiskHandle) {}
 
-    pub(crate) fn is_syncing(&self) -> bool {
+    pub(crate) fn advance(&self, _: Nanos) {}
+
+    pub(crate) fn is_waiting_for_disk(&self) -> bool {
         match self.never {}
     }
 
@@ -39,7 +34,7 @@ impl Process {
 
     pub(crate) fn clock_jumped(&self, _: i64) {}
 
-    pub(crate) fn sync_completed(&self, _: Result<(), DiskError>) {}
+    pub(crate) fn finish_submission(&self, _: u64, _: Option<DiskFailure>) {}
 
     pub(crate) fn kill(&self) {}
 }

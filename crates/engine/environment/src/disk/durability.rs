@@ -324,6 +324,24 @@ impl Disk {
         }
     }
 
+    /// Evicts the data that failed syncs have dropped from a file's cache, so that reads return the
+    /// bytes that are on the disk. Dirty data stays. Returns whether anything was evicted.
+    ///
+    /// # Panics
+    ///
+    /// Panics if a [blocking call](Disk::perform_blocking_call) is pending.
+    pub fn evict_lost_pages(&mut self, path: &FilePath) -> bool {
+        assert!(self.calls.is_idle(), "a blocking call can't overlap an eviction");
+        let Some(id) = self.find(path).filter(|id| self.inode(*id).has_dropped_writes()) else {
+            return false;
+        };
+
+        self.lost_silently |= self.inode_mut(id).revert_dropped_writes();
+        self.discard_lookahead();
+        self.count_used();
+        true
+    }
+
     /// Marks a file's dirty data clean after a failed sync. If `evicts` is set, the cache is also
     /// reloaded from the disk, so any loss becomes visible immediately.
     fn drop_dirty(&mut self, id: InodeId, evicts: bool) {

@@ -353,6 +353,31 @@ impl Inode {
         self.dirty_bytes = 0;
     }
 
+    pub(super) fn has_dropped_writes(&self) -> bool {
+        self.dirty.iter().any(|change| change.state == Durability::Dropped)
+    }
+
+    /// Makes each dropped write a write of the bytes that were there before it, or of zeros beyond the
+    /// end of the file. Returns whether a faulty sync had reported one of them as durable.
+    pub(super) fn revert_dropped_writes(&mut self) -> bool {
+        for change in self.dirty.iter_mut().rev() {
+            change.kind.undo(&mut self.data);
+        }
+
+        let mut was_reported_durable = false;
+        for change in &mut self.dirty {
+            if change.state == Durability::Dropped
+                && let ContentChangeKind::Write { start, bytes, .. } = &mut change.kind
+            {
+                bytes.fill(0);
+                self.data.read_into(*start, bytes);
+                was_reported_durable |= change.reported_durable;
+            }
+            change.kind.redo(&mut self.data);
+        }
+        was_reported_durable
+    }
+
     /// Reloads the cache from the disk after a failed sync. Resizings persist, and unsynced writes
     /// survive or are lost as in a power failure.
     pub(super) fn evict(
@@ -629,6 +654,18 @@ impl ContentChangeKind {
                 })
             }
             _ => None,
+        }
+    }
+
+    /// Applies a change that has been undone again, and restores its undo record.
+    fn redo(&mut self, data: &mut FileContents) {
+        match self {
+            ContentChangeKind::Write { start, end, bytes, .. } => {
+                let overwritten = data.read(*start..*end);
+                data.write(*start, bytes);
+                *bytes = overwritten;
+            }
+            ContentChangeKind::Resize { len, removed } => *removed = data.resize(*len),
         }
     }
 

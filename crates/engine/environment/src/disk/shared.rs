@@ -70,6 +70,10 @@ impl Files for SharedDisk {
         self.borrow_mut().record_if_error(result)
     }
 
+    fn evict_lost_pages(&self, path: &FilePath) -> bool {
+        self.borrow_mut().evict_lost_pages(path)
+    }
+
     fn tree(&self) -> Option<FileTree> {
         Some(self.borrow().visible().capture_image())
     }

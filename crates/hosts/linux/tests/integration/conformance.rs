@@ -53,7 +53,7 @@ fn accepted_differences() -> BTreeMap<&'static str, &'static str> {
         let ["", case, _reason, values, ""] = cells[..] else { panic!("invalid row: {line}") };
         (case, values)
     };
-    DIFFERENCES.lines().skip(2).filter(|line| !line.contains("` (tokio) |")).map(row).collect()
+    DIFFERENCES.lines().skip(2).map(row).collect()
 }
 
 fn program() -> PathBuf {

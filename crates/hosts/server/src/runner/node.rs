@@ -313,11 +313,7 @@ impl ServerNode {
         }
 
         // All later ones come from the kernel, and outputs may have been waiting for them.
-        let result = match &failure {
-            Some(failure) => Err(failure.error),
-            None => Ok(()),
-        };
-        machine.kernel.finish_submission(token, result);
+        machine.kernel.finish_submission(token, failure.clone());
         machine.outbox.finish_submission(&mut machine.kernel, token, failure, effects);
     }
 

@@ -3,10 +3,11 @@
 use std::ops::Range;
 use std::os::unix::fs::FileExt;
 
-use squall_system::{DiskError, FileEffect, FileKind, Nanos};
+use squall_system::{DiskFailure, FileEffect, FileKind, Nanos};
 
 use super::mapping::Page;
 use super::names::Slot;
+use super::sync_errors::SyncTarget;
 use super::{FileSystem, Handle, InodeId, OpenFile, Result};
 
 /// The unit in which the disk stores a part of a write, in bytes.
@@ -43,14 +44,25 @@ pub(super) enum Action {
         file: Handle,
         len: u64,
     },
-    Sync(Handle),
-    /// The sync that follows a write with `O_DSYNC`, once the write has been applied.
-    SyncWrite {
-        file: OpenFile,
-        range: Range<u64>,
-        /// Whether the write has moved the file's offset.
-        has_advanced: bool,
-    },
+    Sync(Vec<SyncTarget>),
+    SyncWrite(SyncWrite),
+}
+
+/// The sync that follows a write with `O_DSYNC`, once the write has been applied.
+pub(super) struct SyncWrite {
+    file: OpenFile,
+    range: Range<u64>,
+    /// Whether the write has moved the file's offset.
+    has_advanced: bool,
+}
+
+impl SyncWrite {
+    /// Restores the offset after a failure, unless another write has moved it since.
+    fn rewind(&self) {
+        if self.has_advanced && self.file.offset() == self.range.end {
+            self.file.set_offset(self.range.start);
+        }
+    }
 }
 
 pub(super) struct Write {
@@ -68,7 +80,7 @@ impl Change {
     }
 
     /// Creates a change that does nothing, and has this result.
-    pub(super) fn immediate(result: u64) -> Self {
+    pub fn immediate(result: u64) -> Self {
         Change::new(Action::Return(result), None)
     }
 
@@ -87,33 +99,27 @@ impl Change {
     /// Takes the sync with which the change ends, if that is its only one. The sync has the result of
     /// the whole change.
     ///
-    /// The host must start the sync as soon as the rest has succeeded, and may start other changes
-    /// while it is in flight. It must not finish the sync while one of those is in flight.
-    pub fn split_off_sync(&mut self) -> Option<Change> {
+    /// The sync must start as soon as the rest has succeeded.
+    pub(super) fn split_off_sync(&mut self) -> Option<Change> {
         let first_sync = self.effects.iter().position(FileEffect::is_sync)?;
         if first_sync + 1 < self.effects.len() {
             return None;
         }
 
         let action = match &self.action {
-            Action::Write(write) => Action::SyncWrite {
+            Action::Write(write) => Action::SyncWrite(SyncWrite {
                 file: write.file.clone(),
                 range: write.offset..write.offset + write.data.len() as u64,
                 has_advanced: write.advances,
-            },
+            }),
             _ => std::mem::replace(&mut self.action, Action::Return(0)),
         };
         Some(Change::new(action, self.effects.pop()))
     }
-
-    /// Removes and returns the [effects](Self::effects).
-    pub fn take_effects(&mut self) -> Vec<FileEffect> {
-        std::mem::take(&mut self.effects)
-    }
 }
 
 impl FileSystem {
-    /// Applies a change, given the `outcome` of its effects, which stop at the first error. Returns
+    /// Applies a change, given the `failure` at which its effects have stopped, if any. Returns
     /// the result that the method that planned the change describes, or else 0.
     ///
     /// # Errors
@@ -122,12 +128,12 @@ impl FileSystem {
     pub fn finish(
         &mut self,
         change: Change,
-        outcome: std::result::Result<(), DiskError>,
+        failure: Option<&DiskFailure>,
         now: Nanos,
     ) -> Result<u64> {
-        let result = match outcome {
-            Ok(()) => self.apply(change, now),
-            Err(error) => self.recover(change, error, now),
+        let result = match failure {
+            None => self.apply(change, now),
+            Some(failure) => self.recover(change, failure, now),
         };
         self.collect_orphans();
         result
@@ -141,8 +147,19 @@ impl FileSystem {
 
         match change.action {
             Action::Return(result) => return Ok(result),
-            Action::Sync(_) => {}
-            Action::SyncWrite { range, .. } => return Ok(range.end - range.start),
+            Action::Sync(targets) => {
+                if let Some(error) = targets.iter().find_map(|target| self.take_sync_error(target))
+                {
+                    return Err(error);
+                }
+            }
+            Action::SyncWrite(write) => {
+                let Some(error) = self.take_sync_error(&write.file.sync_target()) else {
+                    return Ok(write.range.end - write.range.start);
+                };
+                write.rewind();
+                return Err(error);
+            }
             Action::Create { slot: (directory, name), kind, mode } => {
                 let id = self.add_inode(kind, mode, self.inode(directory).volume, now);
                 self.add_name(id, directory, name);
@@ -199,7 +216,8 @@ impl FileSystem {
 
     /// Brings the cache in line with the disk after a failure. A failed write may have stored a
     /// prefix, and a failed sync may have evicted unsynced data.
-    fn recover(&mut self, change: Change, error: DiskError, now: Nanos) -> Result<u64> {
+    fn recover(&mut self, change: Change, failure: &DiskFailure, now: Nanos) -> Result<u64> {
+        let error = failure.error.into();
         let mut mapped: Vec<_> = change.pages.iter().map(|(file, _)| file.inode()).collect();
         mapped.dedup();
         for id in mapped {
@@ -207,13 +225,18 @@ impl FileSystem {
         }
 
         match change.action {
-            Action::Sync(file) => self.reload(file.inode())?,
-            Action::SyncWrite { file, range, has_advanced } => {
-                // A failed write leaves the offset alone, unless another one has moved it since.
-                if has_advanced && file.offset() == range.end {
-                    file.set_offset(range.start);
+            Action::Sync(targets) => {
+                // A single sync may have overlapped a rename, so only several need their paths.
+                for target in &targets {
+                    let path = self.stored_path(target.file.inode())?;
+                    if targets.len() == 1 || path.as_ref() == Some(&failure.path) {
+                        self.record_sync_error(target, error)?;
+                    }
                 }
-                self.reload(file.inode())?;
+            }
+            Action::SyncWrite(write) => {
+                write.rewind();
+                self.record_sync_error(&write.file.sync_target(), error)?;
             }
             Action::Write(write) => {
                 let count = self.stored_prefix(&write)?;
@@ -229,7 +252,7 @@ impl FileSystem {
             }
             _ => {}
         }
-        Err(error.into())
+        Err(error)
     }
 
     fn stored_contents(&self, id: InodeId) -> Result<Option<squall_system::FileContents>> {
@@ -251,7 +274,8 @@ impl FileSystem {
         Ok(count.saturating_sub(excess as usize))
     }
 
-    fn reload(&mut self, id: InodeId) -> Result<()> {
+    /// Replaces the cached contents of a file with those that the simulated disk has.
+    pub(super) fn reload(&mut self, id: InodeId) -> Result<()> {
         if let Some(mut stored) = self.stored_contents(id)? {
             // Mapped pages stay in memory. Where they now differ, they will be written again.
             if self.inode(id).memory.is_some() {

@@ -1,12 +1,14 @@
 //! The operations that modify the contents of files or make them durable.
 
 use std::ops::Range;
+use std::rc::Rc;
 
 use libc::{EBADF, EFBIG, EINVAL, EISDIR, ENODEV, ENOSPC, EOPNOTSUPP};
 use squall_system::contents::PAGE_BYTES;
 use squall_system::{Effect, FileKind};
 
 use super::change::{Action, Write};
+use super::sync_errors::SyncTarget;
 use super::{Change, FileSystem, InodeId, MAX_VOLUME_BYTES, OpenFile, Result, require};
 
 /// The maximum length of a file, including holes, as on ext4.
@@ -95,26 +97,41 @@ impl FileSystem {
     }
 
     /// Plans `fsync` of a file or directory.
-    pub fn sync(&self, id: InodeId) -> Result<Change> {
-        let mut change = Change::new(Action::Sync(self.hold(id)), None);
-        self.add_sync(&mut change, id, None)?;
-        Ok(change)
+    pub fn sync(&self, file: &OpenFile) -> Result<Change> {
+        self.plan_syncs([(file.sync_target(), None)])
     }
 
-    /// Plans `fdatasync` of the pages that overlap each range, as `msync` needs it.
-    pub fn sync_data(&self, ranges: &[(InodeId, Range<u64>)]) -> Result<Change> {
-        let mut change = Change::immediate(0);
-        for (id, range) in ranges {
-            change.action = Action::Sync(self.hold(*id));
-            self.add_sync(&mut change, *id, Some(whole_pages(range.clone())))?;
-        }
-        Ok(change)
+    /// Plans `fdatasync`.
+    pub fn sync_data(&self, file: &OpenFile) -> Result<Change> {
+        self.plan_syncs([(file.sync_target(), Some(0..u64::MAX))])
+    }
+
+    /// Plans `msync` of the pages that overlap each range.
+    pub fn sync_mapped(&self, ranges: &[(InodeId, Range<u64>)]) -> Result<Change> {
+        self.plan_syncs(ranges.iter().map(|(id, range)| {
+            let known = Some(Rc::clone(&self.inode(*id).errors_known_to_maps));
+            (SyncTarget { file: self.hold(*id), known }, Some(whole_pages(range.clone())))
+        }))
     }
 
     /// Plans `sync`, for all files and directories.
     pub fn sync_all(&self) -> Result<Change> {
+        let targets = self.inodes.keys().map(|id| SyncTarget { file: self.hold(*id), known: None });
+        self.plan_syncs(targets.map(|target| (target, None)))
+    }
+
+    /// Plans a sync of each target: of the data in its range, or else of the whole file.
+    fn plan_syncs(
+        &self,
+        syncs: impl IntoIterator<Item = (SyncTarget, Option<Range<u64>>)>,
+    ) -> Result<Change> {
         let mut change = Change::immediate(0);
-        self.inodes.keys().try_for_each(|id| self.add_sync(&mut change, *id, None))?;
+        let mut targets = Vec::new();
+        for (target, range) in syncs {
+            self.add_sync(&mut change, target.file.inode(), range)?;
+            targets.push(target);
+        }
+        change.action = Action::Sync(targets);
         Ok(change)
     }
 

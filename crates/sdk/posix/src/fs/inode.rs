@@ -9,6 +9,7 @@ use squall_system::contents::PAGE_BYTES;
 use squall_system::{Effect, FileContents, FileKind, FilePath, Nanos};
 
 use super::change::Action;
+use super::sync_errors::{KnownErrors, SyncErrors};
 use super::{Change, FileSystem, Result, Volume, require};
 
 /// The number of a file or directory. It is never reused while the node runs.
@@ -31,6 +32,11 @@ pub(super) struct Inode {
     pub(super) stored_len: u64,
     /// The current contents, if the file has ever been mapped into memory.
     pub(super) memory: Option<File>,
+    pub(super) sync_errors: SyncErrors,
+    /// The failed syncs that the file's memory maps know of.
+    pub(super) errors_known_to_maps: KnownErrors,
+    /// Whether a sync has failed, or may have before the process started, since the last eviction.
+    pub(super) may_have_lost_pages: bool,
     /// The entries of a directory, by their position in its listing and their name.
     pub(super) entries: BTreeMap<(u64, Rc<str>), InodeId>,
     /// The directory and name of each entry that refers to the file.

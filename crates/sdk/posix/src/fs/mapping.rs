@@ -47,7 +47,10 @@ impl FileSystem {
             let descriptor = rustix::fs::memfd_create("squall", MemfdFlags::CLOEXEC);
             let memory = File::from(descriptor.map_err(io::Error::from)?);
             copy_to(&self.inode(id).contents, &memory)?;
-            self.inode_mut(id).memory = Some(memory);
+
+            let inode = self.inode_mut(id);
+            inode.memory = Some(memory);
+            inode.errors_known_to_maps = inode.sync_errors.sample();
         }
         Ok(self.inode(id).memory.as_ref().expect("the memory has been created"))
     }
@@ -228,7 +231,7 @@ impl FileSystem {
     }
 }
 
-/// Copies `contents` to an empty real file, and preserves its holes.
+/// Copies `contents` to a real file, and skips its holes.
 pub(super) fn copy_to(contents: &FileContents, file: &File) -> io::Result<()> {
     file.set_len(contents.len())?;
     contents.pages(0..u64::MAX).try_for_each(|(offset, page)| file.write_all_at(page, offset))

@@ -7,6 +7,7 @@ use std::rc::Rc;
 use libc::{EINVAL, EISDIR, ENOENT, ENOTDIR, ENXIO};
 use squall_system::{DiskError, DiskHandle};
 
+use super::sync_errors::{KnownErrors, SyncTarget};
 use super::{Errno, FileSystem, Handle, InodeId, Result, require};
 
 /// An open file or directory with its offset, which clones share.
@@ -14,6 +15,7 @@ use super::{Errno, FileSystem, Handle, InodeId, Result, require};
 pub struct OpenFile {
     handle: Handle,
     offset: Rc<Cell<u64>>,
+    known_errors: KnownErrors,
 }
 
 impl OpenFile {
@@ -32,6 +34,10 @@ impl OpenFile {
     /// Sets the offset.
     pub fn set_offset(&self, offset: u64) {
         self.offset.set(offset);
+    }
+
+    pub(super) fn sync_target(&self) -> SyncTarget {
+        SyncTarget { file: self.handle.clone(), known: Some(Rc::clone(&self.known_errors)) }
     }
 }
 
@@ -54,7 +60,8 @@ impl FileSystem {
     /// Opens a file at offset 0. [`FileSystem::open`] checks whether that is allowed.
     #[must_use]
     pub fn open_file(&self, id: InodeId) -> OpenFile {
-        OpenFile { handle: self.hold(id), offset: Rc::default() }
+        let known_errors = self.inode(id).sync_errors.sample();
+        OpenFile { handle: self.hold(id), offset: Rc::default(), known_errors }
     }
 
     /// Reads up to `len` bytes at `offset`. The file's own offset doesn't change.

@@ -10,10 +10,6 @@ use squall_portable::{Host, Report};
 
 use crate::script::script;
 
-/// The accepted differences. The cases that concern this crate have the suffix `(tokio)`.
-const DIFFERENCES: &str =
-    include_str!("../../../../hosts/linux/examples/conformance/differences.md");
-
 /// Declares a module in which the cases use the sockets of `$net`.
 macro_rules! cases_on {
     ($module:ident, $($net:ident)::+) => {
@@ -42,30 +38,23 @@ macro_rules! cases_on {
 cases_on!(native, tokio::net);
 cases_on!(simulated, squall_tokio::net);
 
-/// Returns the values that a case is listed to have in the simulator, if it may differ from Linux.
-fn accepted_difference(case: &str) -> Option<String> {
-    let row = DIFFERENCES.lines().find(|row| row.starts_with(&format!("| `{case}` (tokio) |")))?;
-    Some(row.rsplit('`').nth(1)?.replace('"', ""))
-}
-
 #[test]
-fn simulator_differs_from_linux_only_as_listed() {
+fn simulator_does_not_differ_from_linux() {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
     let directory = std::env::temp_dir().join(format!("squall-conformance-{}", std::process::id()));
     let mut problems = Vec::new();
     for (index, (name, _)) in simulated::cases::CASES.iter().enumerate() {
-        let on_linux = runtime.block_on(native::observe(index, directory.clone()));
+        let expected = runtime.block_on(native::observe(index, directory.clone()));
         fs::remove_dir_all(&directory).unwrap();
         let case = script(move |node, log| async move {
             log.push(simulated::observe(index, node.data_dir().join("case")).await);
             Ok(())
         });
         let run = case.run();
-        let expected = accepted_difference(name).unwrap_or(on_linux);
         if run.log.first() != Some(&expected) {
             problems
                 .push(format!("{name}: expected {expected}, found {:?} {:?}", run.log, run.exits));
         }
     }
-    assert!(problems.is_empty(), "fix these cases, or update differences.md: {problems:#?}");
+    assert!(problems.is_empty(), "{problems:#?}");
 }

@@ -2,6 +2,7 @@
 
 use std::time::Instant;
 
+use squall_system::Halt;
 use squall_tokio::net::{TcpListener, TcpStream};
 use squall_tokio::{Message, Rpc};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -98,24 +99,46 @@ fn stream_is_reliable_on_an_unreliable_network() {
 }
 
 #[test]
-fn connections_are_refused_and_reset() {
-    let client = with_echo_server(|log| async move {
-        let connect = async |port| TcpStream::connect(("n1", port)).await.map_err(|e| e.kind());
-        log.push(connect(8).await.err());
-        let mut stream = connect(7).await.unwrap();
-        let mut survivor = connect(7).await.unwrap();
-        sleep(millis(400)).await;
-        stream.write_u8(1).await?;
-        log.push(stream.read_u8().await.map_err(|error| error.kind()));
-        log.push(connect(7).await.err());
-        sleep(millis(1000)).await;
-        log.push(survivor.write_u8(1).await.map_err(|error| error.kind()));
-        log.push(connect(7).await.unwrap().peer_addr()?);
+fn call_to_a_machine_without_power_gets_no_answer() {
+    let calls = script(|node, log| async move {
+        if node.id() == 2 {
+            sleep(millis(400)).await;
+            log.push(tokio::time::timeout(millis(500), node.call(1, Number(1))).await);
+        }
         Ok(())
     });
-    let refused = "Some(ConnectionRefused)";
-    let reset = "Err(ConnectionReset)";
-    assert_eq!(client.fault(CRASH).log(), [refused, reset, refused, reset, "127.0.0.11:7"]);
+    assert_eq!(calls.nodes(2).fault(&CRASH.replace("kill", "power")).log(), ["Err(Elapsed(()))"]);
+}
+
+#[test]
+fn exit_delivers_the_data_written_before_it_and_no_other() {
+    for halts in [false, true] {
+        let transfer = script(move |node, log| async move {
+            if node.id() == 2 {
+                sleep(millis(10)).await;
+                let mut stream = TcpStream::connect("n1:7").await?;
+                let mut text = String::new();
+                stream.read_to_string(&mut text).await?;
+                log.push(text);
+            } else if node.incarnation() == 0 {
+                let (mut stream, _) = TcpListener::bind("0.0.0.0:7").await?.accept().await?;
+                sleep(millis(200)).await;
+                stream.write_all(b"before").await?;
+                if halts {
+                    node.stopped().await;
+                    node.halt(Halt::stopped());
+                    stream.write_all(b" after").await?;
+                }
+                std::future::pending::<()>().await;
+            }
+            Ok(())
+        });
+
+        // Only a retransmission after the exit can deliver the data.
+        let partition = "partition = { at = '100ms', for = '400ms', pairs = [['n1', 'n2']] }";
+        let exit = CRASH.replace("kill", if halts { "stop" } else { "kill" });
+        assert_eq!(transfer.nodes(2).fault(partition).fault(&exit).run().log, ["before"]);
+    }
 }
 
 /// Creates a script whose client connects, waits 1.4 s and sends one byte to an echo server. It
@@ -133,8 +156,9 @@ fn late_ping() -> Script {
 }
 
 #[test]
-fn restarted_peer_resets_old_connections() {
-    assert_eq!(late_ping().fault(CRASH).log(), ["(Err(ConnectionReset), 0)"]);
+fn peer_resets_old_connections_after_a_power_failure() {
+    let power_failure = CRASH.replace("kill", "power");
+    assert_eq!(late_ping().fault(&power_failure).log(), ["(Err(ConnectionReset), 0)"]);
 }
 
 #[test]

@@ -3,9 +3,12 @@
 use std::io;
 use std::path::Path;
 
-use squall_system::{Contract, Op, Output, ReadPath, Refusal, Reply, Request, Response};
+use squall_system::{
+    Contract, NodeStatus, Op, Output, RaftEvent, RaftEventKinds, ReadPath, Refusal, Reply, Request,
+    Response,
+};
 use squall_tokio::{Application, BoxError, Message, Node, Rpc, TokioNode};
-use squall_trace::Verdict;
+use squall_trace::{EventKind, Verdict};
 use tokio::fs::{self, File};
 use tokio::io::AsyncWriteExt;
 
@@ -117,5 +120,57 @@ fn missing_syncs_lose_acknowledged_writes() {
             matches!(report.verdict, Verdict::Fail(found) if found[0].signature.check_name() == "linearizable")
         });
         assert!(is_found, "{store:?}");
+    }
+}
+
+/// A node that reports an empty log after a sleep or, if its configuration is true, after a message.
+struct LateRecovery;
+
+impl Application for LateRecovery {
+    type Config = bool;
+
+    fn contract(_: &bool) -> Contract {
+        Contract { raft_events: RaftEventKinds::ALL, ..squall_tokio::CONTRACT }
+    }
+
+    async fn run(needs_peer: bool, node: Node) -> Result<(), BoxError> {
+        node.set_status(NodeStatus { last_index: Some(0), ..NodeStatus::default() });
+        tokio::time::sleep(millis(10)).await;
+        if needs_peer {
+            node.send(3 - node.id(), ());
+            node.messages::<()>().recv().await;
+        }
+
+        node.emit(RaftEvent::Recovered {
+            term: Some(7),
+            vote: 0,
+            commit: 0,
+            first_index: 1,
+            base_term: 0,
+            snapshot_index: 0,
+            snapshot_digest: None,
+        });
+        std::future::pending().await
+    }
+}
+
+#[test]
+fn disk_is_unknown_until_its_node_has_recovered() {
+    let plan = plan("cluster = { nodes = 2, clients = 0 }\nlimits.duration = '100ms'", 0);
+    for (needs_peer, expected) in [(false, vec![Some(7); 2]), (true, Vec::new())] {
+        let mut terms = Vec::new();
+        let report = squall_simulator::simulate::<TokioNode<LateRecovery>>(
+            &plan,
+            &needs_peer,
+            &mut |event| {
+                if let EventKind::DiskContents { found, .. } = &event.kind {
+                    terms.push(found.term);
+                }
+            },
+        );
+
+        assert_eq!(terms, expected, "{:?}", report.verdict);
+        let is_skipped = report.skipped_steps.iter().any(|step| step.name == "read the disks");
+        assert_eq!(is_skipped, needs_peer);
     }
 }

@@ -1,14 +1,14 @@
-//! The network stack that a server's machine keeps running after the server has ended.
+//! The network stack that a machine with a kernel keeps running after its process has ended.
 //!
 //! When a process exits or is killed, its kernel still delivers the data that it has written, ends its
 //! streams, and refuses new connections. Only a machine without power is silent.
 
-use squall_system::server_contract::{NetworkStack, StackTurn};
+use squall_system::server_contract::{MachineState, NetworkStack, StackTurn};
 use squall_system::{Effect, Nanos, NodeId};
 use squall_trace::Event;
 
 use super::SimNode;
-use crate::erased::Message;
+use crate::erased::{Instance, Message};
 use crate::operator::OPERATOR;
 use crate::world::{ScheduledEvent, World};
 
@@ -18,8 +18,24 @@ pub(in crate::cluster) struct LeftStack {
     wake_at: Option<Nanos>,
 }
 
+impl LeftStack {
+    pub(in crate::cluster) fn accepts(&self, message: &Message) -> bool {
+        self.stack.is_packet(message)
+    }
+}
+
 impl SimNode {
-    /// Takes over the stack of a server that is about to end, if the node has one.
+    /// Hosts a system that has just booted, and gives it the stack that its predecessor has left.
+    pub(in crate::cluster) fn host(&mut self, world: &World<'_>, mut system: Box<dyn Instance>) {
+        let network_stack = self.left_stack.take().map(|left| left.stack);
+        if world.contract().server.has_kernel {
+            let clock_jumps = world.instrumentation.clock_jumps(self.id);
+            system.inherit_machine(MachineState { clock_jumps, network_stack });
+        }
+        self.system.start(system);
+    }
+
+    /// Takes over the stack of a process that is about to end, if the node has one.
     pub(super) fn keep_network_stack(&mut self, world: &mut World<'_>) {
         if !world.contract().server.has_kernel {
             return;

@@ -45,17 +45,22 @@ fn check_alignment(flags: i32, offset: u64, has_aligned_buffers: bool) -> CallRe
 }
 
 impl Kernel {
-    /// Returns the inode of a descriptor, or `None` if it is a file of the host. Fails for any other
+    /// Returns the open file of a descriptor, or `None` if it is a file of the host. Fails for any other
     /// kind of descriptor.
-    pub(super) fn inode_of(&self, call: Call, fd: Fd) -> CallResult<Option<InodeId>> {
+    fn open_file_of(&self, call: Call, fd: Fd) -> CallResult<Option<OpenFile>> {
         let description = self.description(call, fd)?;
         let description = description.borrow();
         match &description.object {
             _ if description.flags & O_PATH != 0 => errno(EBADF),
-            Object::File(file) => Ok(Some(file.inode())),
+            Object::File(file) => Ok(Some(file.clone())),
             Object::ReadOnly(_) | Object::Report(_) => Ok(None),
             _ => errno(EINVAL),
         }
+    }
+
+    /// Like [`Kernel::open_file_of`], but returns the file's inode.
+    pub(super) fn inode_of(&self, call: Call, fd: Fd) -> CallResult<Option<InodeId>> {
+        Ok(self.open_file_of(call, fd)?.map(|file| file.inode()))
     }
 
     /// Returns the inode of a descriptor, or fails with `error` unless it is open for writing.
@@ -69,12 +74,16 @@ impl Kernel {
 
     /// Reads from a file. `flags` are those of its description.
     pub(super) fn read_file(
-        &self,
+        &mut self,
         file: &OpenFile,
         flags: i32,
         offset: u64,
         buffers: &Buffers,
     ) -> CallResult<Vec<u8>> {
+        if flags & O_DIRECT != 0 {
+            self.evict_lost_pages(file.inode())?;
+        }
+
         let bytes = self.fs.read(file, offset, buffers.len())?;
         // As on ext4, the end of the file may be unaligned.
         if !bytes.is_empty() {
@@ -120,14 +129,13 @@ impl Kernel {
     }
 
     pub(super) fn sys_fsync(&mut self, call: Call, fd: Fd) -> CallResult {
-        let Some(inode) = self.inode_of(call, fd)? else { return Ok(0) };
-        self.request_change(call, self.fs.sync(inode)?, Continuation::Success)
+        let Some(file) = self.open_file_of(call, fd)? else { return Ok(0) };
+        self.request_change(call, self.fs.sync(&file)?, Continuation::Success)
     }
 
     pub(super) fn sys_fdatasync(&mut self, call: Call, fd: Fd) -> CallResult {
-        let Some(inode) = self.inode_of(call, fd)? else { return Ok(0) };
-        let change = self.fs.sync_data(&[(inode, 0..u64::MAX)])?;
-        self.request_change(call, change, Continuation::Success)
+        let Some(file) = self.open_file_of(call, fd)? else { return Ok(0) };
+        self.request_change(call, self.fs.sync_data(&file)?, Continuation::Success)
     }
 
     pub(super) fn sys_sync(&mut self, call: Call) -> CallResult {
@@ -155,7 +163,8 @@ impl Kernel {
         if offset < 0 || len < 0 || flags & !known != 0 { errno(EINVAL) } else { Ok(0) }
     }
 
-    /// Only checks the arguments, because all files are always cached.
+    /// Ignores most advice, because all files are always cached. Dropping a file from the cache only
+    /// shows after a failed sync.
     pub(super) fn sys_fadvise64(
         &mut self,
         call: Call,
@@ -168,7 +177,16 @@ impl Kernel {
             return errno(ESPIPE);
         }
         let is_known = (POSIX_FADV_NORMAL..=POSIX_FADV_NOREUSE).contains(&advice);
-        if is_known && len >= 0 { Ok(0) } else { errno(EINVAL) }
+        if !is_known || len < 0 {
+            return errno(EINVAL);
+        }
+
+        if advice == POSIX_FADV_DONTNEED
+            && let Ok(Some(inode)) = self.inode_of(call, fd)
+        {
+            self.evict_lost_pages(inode)?;
+        }
+        Ok(0)
     }
 
     pub(super) fn map_own_file(
@@ -257,7 +275,7 @@ impl Kernel {
             return Ok(0);
         }
 
-        let change = self.fs.sync_data(&self.mapped_ranges(&regions, address..end))?;
+        let change = self.fs.sync_mapped(&self.mapped_ranges(&regions, address..end))?;
         self.request_change(call, change, Continuation::Success)
     }
 

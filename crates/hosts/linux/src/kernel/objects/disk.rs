@@ -1,12 +1,7 @@
-//! The file system changes that are in flight to the simulated disk, and the calls that wait for them.
-//!
-//! Changes to the cache happen one at a time, and are quick. A sync is slow, and holds up only its own
-//! thread: others can write and sync in the meantime, as on Linux.
+//! The calls that wait for their changes to the file system to reach the simulated disk.
 
-use std::collections::BTreeMap;
-
-use squall_posix::fs::{Change, Errno, FileKind};
-use squall_system::{DiskError, FileEffect};
+use squall_posix::fs::{Change, DiskQueue, Errno, FileKind, Finished, InodeId, Submission};
+use squall_system::DiskFailure;
 
 use super::descriptor::Object;
 use super::stores::StoreTracker;
@@ -35,68 +30,13 @@ pub enum WriteBack {
     Blocked,
 }
 
-/// The effects of a change. The owner of the kernel applies them to the simulated disk, and then calls
-/// [`Kernel::finish_submission`].
-pub struct Submission {
-    /// The number that identifies the submission within its kernel. It is never 0.
-    pub token: u64,
-    /// The effects, in order.
-    pub effects: Vec<FileEffect>,
-}
-
-/// A change whose effects have been submitted.
-struct InFlight {
-    change: Change,
-    /// The sync that follows if the change succeeds.
-    sync: Option<Change>,
-    /// The call that waits for the change.
-    waiter: Option<(Call, Continuation)>,
-}
-
 #[derive(Default)]
-pub(crate) struct DiskQueue {
-    /// The change to the cache that is in flight.
-    change: Option<InFlight>,
-    /// The syncs in flight, by their tokens.
-    syncs: BTreeMap<u64, InFlight>,
-    /// The syncs that have ended during `change`, each with its outcome. A failed one reloads its
-    /// file from the disk, which is ahead of the cache until `change` has been applied.
-    ended_syncs: Vec<(InFlight, Result<(), DiskError>)>,
-    /// The submissions that the owner has yet to take.
-    submissions: Vec<Submission>,
-    last_token: u64,
+pub(crate) struct Disk {
+    /// The changes in flight, each with the call that waits for it.
+    pub(crate) queue: DiskQueue<Option<(Call, Continuation)>>,
     /// Whether there has been a shared mapping that `mprotect` could make writable.
     pub(crate) has_protected_mappings: bool,
     pub(crate) stores: StoreTracker,
-}
-
-impl DiskQueue {
-    /// Returns whether a change can start now, because only syncs are in flight.
-    pub(crate) fn accepts_change(&self) -> bool {
-        self.change.is_none()
-    }
-
-    fn submit(&mut self, change: &mut Change) -> u64 {
-        self.last_token += 1;
-        let token = self.last_token;
-        self.submissions.push(Submission { token, effects: change.take_effects() });
-        token
-    }
-
-    fn start_change(&mut self, mut change: Change, waiter: Option<(Call, Continuation)>) {
-        match change.split_off_sync() {
-            Some(sync) if change.effects().is_empty() => self.start_sync(sync, waiter),
-            sync => {
-                self.submit(&mut change);
-                self.change = Some(InFlight { change, sync, waiter });
-            }
-        }
-    }
-
-    fn start_sync(&mut self, mut change: Change, waiter: Option<(Call, Continuation)>) {
-        let token = self.submit(&mut change);
-        self.syncs.insert(token, InFlight { change, sync: None, waiter });
-    }
 }
 
 impl From<Errno> for Break {
@@ -108,7 +48,7 @@ impl From<Errno> for Break {
 impl Kernel {
     /// Returns whether no change to the file system is in flight, not even a sync.
     pub fn is_disk_idle(&self) -> bool {
-        self.disk.change.is_none() && self.disk.syncs.is_empty()
+        self.disk.queue.is_idle()
     }
 
     /// Starts a change to the file system on behalf of a call, or makes the call wait for the disk.
@@ -119,17 +59,30 @@ impl Kernel {
         next: Continuation,
     ) -> CallResult {
         if change.effects().is_empty() {
-            let result = self.fs.finish(change, Ok(()), self.wall_time())?;
+            let result = self.fs.finish(change, None, self.wall_time())?;
             return self.continue_call(call, next, result);
         }
 
         // The handler runs again once the other change has ended, and then prepares the change afresh.
-        if !self.disk.accepts_change() {
+        if !self.disk.queue.accepts_change() {
             return Err(Break::Wait(Wait::Disk, None));
         }
 
-        self.disk.start_change(change, Some((call, next)));
+        self.disk.queue.start(change, Some((call, next)));
         Err(Break::Wait(Wait::Change, None))
+    }
+
+    /// Makes later reads of a file return the bytes on the disk, where a failed sync has dropped others.
+    pub(crate) fn evict_lost_pages(&mut self, file: InodeId) -> CallResult<()> {
+        if !self.fs.may_have_lost_pages(file) {
+            return Ok(());
+        }
+        if !self.disk.queue.accepts_change() {
+            return Err(Break::Wait(Wait::Disk, None));
+        }
+
+        self.disk.stores.guard.trip();
+        Ok(self.fs.evict_lost_pages(file)?)
     }
 
     /// Starts to pass the stores to shared mappings on to the simulated disk, if there are any.
@@ -142,56 +95,43 @@ impl Kernel {
         if change.effects().is_empty() {
             return Ok(WriteBack::Complete);
         }
-        if !self.disk.accepts_change() {
+        if !self.disk.queue.accepts_change() {
             return Ok(WriteBack::Blocked);
         }
 
-        self.disk.start_change(change, None);
-        Ok(WriteBack::Started(self.disk.last_token))
+        Ok(WriteBack::Started(self.disk.queue.start(change, None)))
     }
 
     /// Returns the submissions of the changes that have started since the last call, in order.
     pub fn take_submissions(&mut self) -> Vec<Submission> {
-        std::mem::take(&mut self.disk.submissions)
+        self.disk.queue.take_submissions()
     }
 
-    /// Ends the submission with this `token`, given the simulated disk's result.
+    /// Ends the submission with this `token`, which the simulated disk has completed.
     ///
     /// # Panics
     ///
     /// Panics if the submission is not in flight.
-    pub fn finish_submission(&mut self, token: u64, outcome: Result<(), DiskError>) {
-        if let Some(sync) = self.disk.syncs.remove(&token) {
-            self.disk.ended_syncs.push((sync, outcome));
-        } else {
-            let change = self.disk.change.take().expect("a change is in flight");
-            self.finish_change(change, outcome);
-        }
+    pub fn finish_submission(&mut self, token: u64, failure: Option<DiskFailure>) {
+        self.disk.queue.complete(token, failure);
 
-        // A call that continues may start its next change at once.
-        while self.disk.accepts_change() && !self.disk.ended_syncs.is_empty() {
-            let (sync, outcome) = self.disk.ended_syncs.remove(0);
-            self.finish_change(sync, outcome);
+        let now = self.wall_time();
+        while let Some(finished) = self.disk.queue.finish_next(&mut self.fs, now) {
+            self.finish_change(finished);
         }
     }
 
-    fn finish_change(&mut self, in_flight: InFlight, outcome: Result<(), DiskError>) {
-        let InFlight { change, sync, waiter } = in_flight;
-        if outcome.is_err() {
+    fn finish_change(&mut self, finished: Finished<Option<(Call, Continuation)>>) {
+        let Finished { waiter, result, has_disk_failed } = finished;
+        if has_disk_failed {
             self.observer.borrow_mut().disk_failed();
             self.disk.stores.guard.trip();
-        }
-
-        let result = self.fs.finish(change, outcome, self.wall_time()).map_err(Break::from);
-        if let Some(sync) = sync
-            && result.is_ok()
-        {
-            return self.disk.start_sync(sync, waiter);
         }
 
         if let Some((call, next)) = waiter
             && self.is_waiting(call, Wait::Change)
         {
+            let result = result.map_err(Break::from);
             let result = result.and_then(|result| self.continue_call(call, next, result));
             self.conclude(call, result);
         }

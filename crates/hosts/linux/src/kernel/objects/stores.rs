@@ -62,7 +62,7 @@ impl Kernel {
 
         let Some(mut pages) = used.filter(|_| !has_swapped) else {
             self.disk.stores.guard.trip();
-            if self.disk.accepts_change() {
+            if self.disk.queue.accepts_change() {
                 self.arm_guard();
             }
             return self.fs.write_back();
@@ -71,7 +71,7 @@ impl Kernel {
 
         // A change in flight can still make a page differ from the disk.
         self.disk.stores.searches += 1;
-        if self.disk.stores.searches >= SEARCHES_PER_UNMAPPING && self.disk.accepts_change() {
+        if self.disk.stores.searches >= SEARCHES_PER_UNMAPPING && self.disk.queue.accepts_change() {
             self.disk.stores.searches = 0;
             for page in change.written_pages() {
                 pages.remove(&page);
