@@ -4,8 +4,8 @@ use std::io;
 use std::path::Path;
 
 use squall_system::{
-    Contract, NodeStatus, Op, Output, RaftEvent, RaftEventKinds, ReadPath, Refusal, Reply, Request,
-    Response,
+    Contract, EntryKind, NodeStatus, Op, Output, RaftEvent, RaftEventKinds, ReadPath, Refusal,
+    Reply, Request, Response,
 };
 use squall_tokio::{Application, BoxError, Message, Node, Rpc, TokioNode};
 use squall_trace::{EventKind, Verdict};
@@ -123,7 +123,7 @@ fn missing_syncs_lose_acknowledged_writes() {
     }
 }
 
-/// A node that reports an empty log after a sleep or, if its configuration is true, after a message.
+/// A node that reports its log after a sleep or, if its configuration is true, after a message.
 struct LateRecovery;
 
 impl Application for LateRecovery {
@@ -150,6 +150,8 @@ impl Application for LateRecovery {
             snapshot_index: 0,
             snapshot_digest: None,
         });
+        node.emit(RaftEvent::Append { index: 1, term: 7, kind: EntryKind::Empty, digest: 0 });
+        node.emit(RaftEvent::Commit { index: 1 });
         std::future::pending().await
     }
 }
