@@ -196,6 +196,7 @@ impl SharedState {
             founders: meta.founders,
             founder_count,
             membership: Some(self.raft_status().into()),
+            lost: meta.lost_members,
         }
     }
 

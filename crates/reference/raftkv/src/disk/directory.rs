@@ -18,7 +18,7 @@
 //!   other members detect (see [`crate::first_start`]). The node records their verdict, so that
 //!   it stays down even if they are unreachable at its next start.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs::{self, DirBuilder, File, Permissions, TryLockError};
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
@@ -58,6 +58,9 @@ pub(crate) struct DirMetadata {
     /// The disk ID with which each added member has asked this node to register it.
     #[serde(default)]
     pub(crate) registered_disks: BTreeMap<NodeId, u64>,
+    /// The members that have last connected to this node from another disk than their own.
+    #[serde(default)]
+    pub(crate) lost_members: BTreeSet<NodeId>,
     /// A random ID for this directory, which lets peers detect that the directory has been
     /// replaced.
     pub(crate) disk: u64,
@@ -185,6 +188,20 @@ impl DataDir {
         })
     }
 
+    /// Durably records whether a member has lost its disk. Writes nothing if that is already known.
+    pub(crate) fn set_lost(&mut self, id: NodeId, is_lost: bool) -> Result<(), String> {
+        if self.meta.lost_members.contains(&id) == is_lost {
+            return Ok(());
+        }
+        self.update(|meta| {
+            if is_lost {
+                meta.lost_members.insert(id);
+            } else {
+                meta.lost_members.remove(&id);
+            }
+        })
+    }
+
     /// Durably gives the directory a new cluster ID, so that the former members can no longer
     /// connect to this node.
     pub(crate) fn start_new_cluster(&mut self) -> Result<(), String> {
@@ -309,6 +326,7 @@ mod tests {
             cluster_id: Some(ClusterId::random()),
             founders: Some(Founders(vec![u64::MAX, 4, 5])),
             registered_disks: BTreeMap::from([(4, 6)]),
+            lost_members: BTreeSet::from([2]),
             disk: 5,
             starts: 7,
             has_been_active: true,

@@ -8,6 +8,17 @@
 //!
 //! For example, node 4 joins nodes 1 to 3, and is registered by nodes 1 and 2. It then loses its
 //! disk. Node 3 may register the new one, but either of the others rejects it.
+//!
+//! A majority is more than Raft needs if the other voters are even in number, and one lost disk
+//! would then block a cluster that has a quorum. So exactly half of them are enough, provided that
+//! the other half can't admit a second disk. One voter of that half settles this in either of two
+//! ways:
+//!
+//! * It has lost its own disk, and so will never register another.
+//! * It is still joining too, and has registered this disk. For example, nodes 4 and 5 are added to
+//!   nodes 1 to 3, and node 1 fails before they start. They register each other.
+//!
+//! A voter that is merely silent settles nothing, since it may be serving with an earlier disk.
 
 use squall_system::{NodeId, NodeSet};
 
@@ -17,7 +28,13 @@ use super::{Obstacle, Reports};
 ///
 /// `registered` has the reports of the members that have registered this node's disk. `listed` is
 /// the nodes in `--cluster`, which are taken for the voters if no report includes a membership.
-pub(super) fn obstacle(id: NodeId, listed: NodeSet, registered: &Reports) -> Option<Obstacle> {
+/// `fellows` is the nodes that have registered the disk while they are still joining themselves.
+pub(super) fn obstacle(
+    id: NodeId,
+    listed: NodeSet,
+    registered: &Reports,
+    fellows: NodeSet,
+) -> Option<Obstacle> {
     if registered.is_empty() {
         return Some(Obstacle::NotAdded);
     }
@@ -30,15 +47,25 @@ pub(super) fn obstacle(id: NodeId, listed: NodeSet, registered: &Reports) -> Opt
     };
     voters.remove(id);
 
+    let lost: NodeSet = registered.values().flat_map(|report| &report.lost).copied().collect();
     let registered: NodeSet = registered.keys().copied().collect();
     if voters.has_majority_in(registered) {
         return None;
     }
-    Some(Obstacle::AbsentVoters(voters.difference(registered)))
+
+    let absent = voters.difference(registered);
+    let has_half = 2 * absent.len() == voters.len();
+    let tie_breakers = absent.intersection(lost.union(fellows));
+    if has_half && !tie_breakers.is_empty() {
+        return None;
+    }
+    Some(Obstacle::AbsentVoters(absent))
 }
 
 #[cfg(test)]
 mod tests {
+    use std::collections::BTreeSet;
+
     use squall_system::RaftStatus;
 
     use super::*;
@@ -48,11 +75,18 @@ mod tests {
     fn report(applied: u64, voters: u64) -> Report {
         let status = RaftStatus { applied, voters: NodeSet::first_n(voters), ..Default::default() };
         let membership = Some(Membership::from(status));
-        Report { disk: 1, cluster_id: None, founders: None, founder_count: 0, membership }
+        Report {
+            disk: 1,
+            cluster_id: None,
+            founders: None,
+            founder_count: 0,
+            membership,
+            lost: BTreeSet::new(),
+        }
     }
 
     fn obstacle_of_fourth<const N: usize>(reports: [(NodeId, Report); N]) -> Option<Obstacle> {
-        obstacle(4, NodeSet::first_n(4), &Reports::from(reports))
+        obstacle(4, NodeSet::first_n(4), &Reports::from(reports), NodeSet::EMPTY)
     }
 
     #[test]
@@ -60,6 +94,29 @@ mod tests {
         let absent = Obstacle::AbsentVoters(NodeSet::from_iter([2, 3]));
         assert_eq!(obstacle_of_fourth([(1, report(9, 4))]), Some(absent));
         assert_eq!(obstacle_of_fourth([(1, report(9, 4)), (3, report(9, 4))]), None);
+    }
+
+    #[test]
+    fn lost_or_joining_voter_only_breaks_a_tie() {
+        // Node `voters` is joining. Node 1 reports `lost`.
+        let may_start = |voters, registered: &[NodeId], lost: &[NodeId], fellows: &[NodeId]| {
+            let mut reports: Reports =
+                registered.iter().map(|&id| (id, report(9, voters))).collect();
+            reports.get_mut(&1).unwrap().lost.extend(lost);
+            let fellows = fellows.iter().copied().collect();
+            obstacle(voters, NodeSet::first_n(voters), &reports, fellows).is_none()
+        };
+
+        assert!(!may_start(5, &[1, 2], &[], &[]));
+        assert!(may_start(5, &[1, 2], &[3], &[]));
+        assert!(may_start(5, &[1, 2], &[], &[4]));
+
+        // Less than half is never enough.
+        assert!(!may_start(5, &[1], &[2, 3], &[4]));
+        assert!(!may_start(4, &[1], &[2], &[3]));
+
+        // Only a voter of the other half counts.
+        assert!(!may_start(5, &[1, 2], &[2, 6], &[7]));
     }
 
     #[test]

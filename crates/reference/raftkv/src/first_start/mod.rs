@@ -10,7 +10,7 @@
 mod founding;
 mod joining;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
@@ -47,6 +47,9 @@ pub(crate) struct Report {
     pub(crate) founder_count: u64,
     /// The members that the node knows.
     pub(crate) membership: Option<Membership>,
+    /// The members that the node has seen return on another disk.
+    #[serde(default)]
+    pub(crate) lost: BTreeSet<NodeId>,
 }
 
 /// The latest report of each peer that is reachable.
@@ -162,7 +165,7 @@ pub(crate) async fn run(shared: &Arc<SharedState>, tls: Option<&PeerTls>) -> Res
     let mut last_logged = None;
     loop {
         let obstacle = if shared.settings.is_joining {
-            try_join(shared, &survey.reports)
+            try_join(shared, &survey)
         } else {
             try_found(shared, &survey.reports)
         };
@@ -205,14 +208,14 @@ fn try_found(shared: &SharedState, reports: &Reports) -> Result<Option<Obstacle>
     }
 }
 
-/// Joins the inviting cluster if `reports` allow it. Returns `None` once the node may start Raft.
-fn try_join(shared: &SharedState, reports: &Reports) -> Result<Option<Obstacle>, String> {
+/// Joins the inviting cluster if the answers allow it. Returns `None` once the node may start Raft.
+fn try_join(shared: &SharedState, survey: &Survey) -> Result<Option<Obstacle>, String> {
     let Some(Invitation { cluster_id, founders }) = shared.invitation.get().cloned() else {
         return Ok(Some(Obstacle::NotAdded));
     };
 
     let listed = NodeSet::first_n(shared.settings.cluster.len() as u64);
-    let obstacle = joining::obstacle(shared.settings.id, listed, reports);
+    let obstacle = joining::obstacle(shared.settings.id, listed, &survey.reports, survey.fellows);
     if obstacle.is_none() {
         shared.enter_cluster(cluster_id, founders)?;
         slog::info!(shared.log, "joined cluster {cluster_id}");
@@ -226,6 +229,8 @@ struct Survey {
     questions: JoinSet<(NodeId, Result<Answer, String>)>,
     peers: BTreeMap<NodeId, SurveyedPeer>,
     reports: Reports,
+    /// The peers that have registered this node's disk while they are still joining themselves.
+    fellows: NodeSet,
     /// The peers that have reported this node's removal.
     removed_by: NodeSet,
 }
@@ -274,6 +279,7 @@ impl Survey {
         let peer = self.peers.get_mut(&id).expect("the peer was asked");
         peer.is_being_asked = false;
         self.reports.remove(&id);
+        self.fellows.remove(id);
         self.removed_by.remove(id);
 
         match answer {
@@ -284,6 +290,7 @@ impl Survey {
                 }
                 self.reports.insert(id, report);
             }
+            Ok(Answer::Fellow) => self.fellows.insert(id),
             Ok(Answer::NotRegistered) => {}
             Ok(Answer::Expelled(ExpulsionReason::Removed)) => self.removed_by.insert(id),
             Ok(Answer::Expelled(ExpulsionReason::LostDisk)) => {

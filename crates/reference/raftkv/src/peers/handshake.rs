@@ -113,6 +113,8 @@ struct Hello {
 pub(crate) enum Answer {
     /// The peer's report. If this node is joining, the peer has also registered its disk.
     Report(Report),
+    /// The peer is joining the same cluster as this node, and has registered this node's disk.
+    Fellow,
     /// This node is joining, but has no invitation from the peer's cluster.
     NotRegistered,
     /// The peer doesn't accept this node as a member.
@@ -155,7 +157,8 @@ pub(super) async fn ask(
     stream: Stream,
 ) -> Result<Answer, HandshakeError> {
     let joining = shared.invitation.get().map(|invitation| invitation.cluster_id);
-    let (HelloResponse { admission, report, .. }, _) = greet(shared, to, joining, stream).await?;
+    let (response, _) = greet(shared, to, joining, stream).await?;
+    let HelloResponse { admission, report, is_fellow, .. } = response;
 
     if let HandshakeDecision::Expelled(why) = admission {
         // As in `dial`, a peer on an unexpected disk has no authority.
@@ -163,6 +166,10 @@ pub(super) async fn ask(
             return Err(HandshakeError::Rejected(lost_disk(to)));
         }
         return Ok(Answer::Expelled(why));
+    }
+
+    if is_fellow {
+        return Ok(Answer::Fellow);
     }
 
     let is_registered = joining.is_some() && report.cluster_id == joining;
@@ -240,6 +247,10 @@ struct HelloResponse {
     #[serde(flatten)]
     report: Report,
     client: String,
+    /// Whether both nodes are joining the same cluster, and the sender has registered the
+    /// recipient's disk.
+    #[serde(default)]
+    is_fellow: bool,
 }
 
 /// Performs the handshake on an incoming connection, and records the peer's addresses. Returns the
@@ -257,9 +268,10 @@ pub(super) async fn accept(
     let (kind, message) = reader.next().await?;
     let decided = authenticate(shared, ours, kind, &message).and_then(|(hello, url, proofs)| {
         let admission = admit(shared, &hello, &url)?;
-        Ok((hello, proofs, admission))
+        let is_fellow = register_fellow(shared, &hello)?;
+        Ok((hello, proofs, admission, is_fellow))
     });
-    let (hello, proofs, admission) = match decided {
+    let (hello, proofs, admission, is_fellow) = match decided {
         Ok(decided) => decided,
         Err(reason) => {
             send(&mut writer, wire::REFUSAL, reason.as_bytes()).await?;
@@ -268,7 +280,7 @@ pub(super) async fn accept(
     };
 
     let client = settings.client_url.clone();
-    let response = HelloResponse { admission, report: shared.report(), client };
+    let response = HelloResponse { admission, report: shared.report(), client, is_fellow };
     send(&mut writer, wire::RESPONSE, &proofs.sign(b"accept", &response)).await?;
 
     let from = hello.from;
@@ -290,7 +302,7 @@ pub(super) async fn accept(
 ///
 /// # Errors
 ///
-/// Fails if the peer is joining, and its disk ID can't be synced.
+/// Fails if the peer's disk ID, or a change in whether it has lost its disk, can't be synced.
 fn admit(shared: &SharedState, hello: &Hello, url: &Url) -> Result<HandshakeDecision, String> {
     let Some(ours) = shared.cluster_id() else {
         accept_invitation(shared, hello, url);
@@ -304,6 +316,9 @@ fn admit(shared: &SharedState, hello: &Hello, url: &Url) -> Result<HandshakeDeci
     if (!is_foreign || has_known_disk)
         && let Some(why) = shared.expulsion(hello.from, hello.disk)
     {
+        if why == ExpulsionReason::LostDisk {
+            shared.directory().set_lost(hello.from, true)?;
+        }
         return Ok(HandshakeDecision::Expelled(why));
     }
 
@@ -318,8 +333,26 @@ fn admit(shared: &SharedState, hello: &Hello, url: &Url) -> Result<HandshakeDeci
         return Ok(HandshakeDecision::NotJoined);
     }
 
+    // The peer may only have been started on the wrong directory, such as an unmounted volume.
+    shared.directory().set_lost(hello.from, false)?;
     shared.update_address_book(|book| book.record_hello(hello.from, url, &hello.client));
     Ok(HandshakeDecision::Accepted)
+}
+
+/// Registers the disk of a peer that is joining the same cluster as this node. Returns false for
+/// any other peer, and if this node knows the peer by another disk.
+///
+/// # Errors
+///
+/// Fails if the disk ID can't be synced.
+fn register_fellow(shared: &SharedState, hello: &Hello) -> Result<bool, String> {
+    let Some(invitation) = shared.invitation.get() else { return Ok(false) };
+    if shared.cluster_id().is_some() || hello.joining != Some(invitation.cluster_id) {
+        return Ok(false);
+    }
+
+    shared.register_disk(hello.from, hello.disk)?;
+    Ok(shared.address_book(|book| !book.has_lost_disk(hello.from, hello.disk)))
 }
 
 /// Picks the cluster that a joining node will join, which is that of the first member to connect.

@@ -64,6 +64,68 @@ fn added_member_that_lost_its_disk_waits_for_a_majority_of_the_others() {
     assert_eq!(fourth.count_in_log("joined cluster"), 1);
 }
 
+/// Adds a voter to `cluster` without starting it, and waits until the running nodes know of it.
+fn add_voter(cluster: &mut Cluster, running: &[u64]) {
+    let id = cluster.nodes.len() as u64 + 1;
+    let address = format!("http://127.0.0.1:{}", free_port());
+    let path = format!("/v1/members/{id}");
+    eventually("the node is added", || cluster.node(1).post(&path, &address).status == 204);
+    for &member in running {
+        let members = || cluster.node(member).get("/v1/members").text();
+        eventually("the member knows its address", || members().contains(&address));
+    }
+
+    cluster.addresses = format!("{},{address}", cluster.addresses);
+    cluster.nodes.push(Node::new(&cluster.dir, id, &cluster.addresses, &["--join"]));
+}
+
+#[test]
+fn two_added_members_start_after_a_founder_is_lost() {
+    let mut cluster = Cluster::started(3, &[]);
+    eventually("the write succeeds", || cluster.node(1).put("/k", "v").status == 204);
+    add_voter(&mut cluster, &[1, 2, 3]);
+    add_voter(&mut cluster, &[1, 2, 3]);
+
+    // Each new member now has only two of the other four voters, unless they count each other.
+    cluster.node_mut(1).wipe();
+    cluster.nodes[3..].iter_mut().for_each(Node::start);
+    for node in &cluster.nodes[1..] {
+        eventually("the node serves", || node.get("/k").text() == "v");
+    }
+}
+
+#[test]
+fn third_voter_starts_once_one_of_the_two_is_known_to_be_lost() {
+    let mut cluster = Cluster::started(2, &[]);
+    eventually("the write succeeds", || cluster.node(1).put("/k", "v").status == 204);
+    add_voter(&mut cluster, &[1, 2]);
+
+    // Node 2 is started on the wrong directory once. That is forgotten when it returns on its own.
+    let original = cluster.dir.path().join("original");
+    cluster.node_mut(2).kill();
+    fs::rename(&cluster.node(2).directory, &original).unwrap();
+    cluster.node_mut(2).start();
+    assert_eq!(cluster.node_mut(2).wait().code(), Some(1));
+    cluster.node_mut(2).wipe();
+    fs::rename(&original, &cluster.node(2).directory).unwrap();
+    cluster.node_mut(2).start();
+    eventually("node 2 is back", || cluster.node(2).put("/k", "v").status == 204);
+
+    // A silent node 2 could be serving together with another disk of node 3.
+    cluster.node_mut(2).wipe();
+    cluster.node_mut(3).start();
+    wait_for_refusal(cluster.node(3), "waiting for {n2}");
+    cluster.node_mut(3).kill();
+
+    // Node 2 shows its empty disk only once, so node 1 must remember it across a restart.
+    cluster.node_mut(2).start();
+    assert_eq!(cluster.node_mut(2).wait().code(), Some(1));
+    cluster.node_mut(1).kill();
+    cluster.node_mut(1).start();
+    cluster.node_mut(3).start();
+    eventually("node 3 serves", || cluster.node(3).get("/k").text() == "v");
+}
+
 /// Returns a cluster that node 1 has founded alone, with a second member and one key.
 fn grown_cluster() -> (Cluster, Node, String) {
     let cluster = Cluster::started(1, &[]);

@@ -6,7 +6,7 @@
 //! every delay, loss and reordering. It also covers every crash, which only forgets reports, or
 //! drops a step before it is synced.
 
-use std::collections::HashSet;
+use std::collections::{BTreeSet, HashSet};
 
 use super::*;
 use crate::cluster_id::ClusterId;
@@ -121,7 +121,8 @@ impl World {
 }
 
 fn blank(disk: u64) -> Report {
-    Report { disk, cluster_id: None, founders: None, founder_count: 3, membership: None }
+    let lost = BTreeSet::new();
+    Report { disk, cluster_id: None, founders: None, founder_count: 3, membership: None, lost }
 }
 
 /// Visits every reachable world, until it finds one for which `is_wanted` returns true.
