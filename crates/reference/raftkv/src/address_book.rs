@@ -3,7 +3,9 @@
 //! Peer addresses are part of the replicated state. Before a membership change is proposed, the new
 //! member's address is written to a reserved key ([`member_key`]). Every member therefore knows the
 //! address by the time it applies the change, and recovers it after a restart. Addresses also come
-//! from `--cluster`, and from a peer's handshake, in which it gives its own entry of that flag.
+//! from `--cluster`, and from a peer's handshake, in which it gives its own entry of that flag. If
+//! that address is news, the node keeps it in its data directory. Otherwise, two nodes that have
+//! moved one after the other would each look for the other at its old address.
 //!
 //! Any of these may be out of date once a node has moved, so none overrides the others. A node tries
 //! them in turn, which is safe because the handshake shows who has answered.
@@ -137,8 +139,19 @@ impl AddressBook {
     /// evidently running, so a link to it that is down should be retried at once.
     pub(crate) fn record_hello(&mut self, id: NodeId, url: &Url, client: &str) -> bool {
         self.record_client_url(id, client.to_owned());
-        self.known.entry(id).or_default().announced = Some(url.clone());
+        self.record_announced_url(id, url);
         true
+    }
+
+    /// Records the peer address that a node has given in a handshake.
+    pub(crate) fn record_announced_url(&mut self, id: NodeId, url: &Url) {
+        self.known.entry(id).or_default().announced = Some(url.clone());
+    }
+
+    /// Returns whether `url` is a node's address in the store or in `--cluster`.
+    pub(crate) fn is_configured_url(&self, id: NodeId, url: &Url) -> bool {
+        let Some(addresses) = self.known.get(&id) else { return false };
+        addresses.stored.as_ref() == Some(url) || addresses.listed.as_ref() == Some(url)
     }
 
     /// Records the address at which a node has answered. Always returns false, meaning that no peer

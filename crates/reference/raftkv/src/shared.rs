@@ -21,6 +21,7 @@ use crate::first_start::{Invitation, Obstacle, Report};
 use crate::http::BodyBudget;
 use crate::log::LogRateLimiter;
 use crate::settings::ServerSettings;
+use crate::url::Url;
 use crate::wire::{PeerFrame, RaftMessage};
 
 /// A snapshot of the key-value pairs at or after a given key, taken after applying the entry at
@@ -150,6 +151,11 @@ impl SharedState {
         for (id, disk) in meta.known_disks() {
             book.record_disk(id, disk);
         }
+        for (&id, url) in &meta.moved_members {
+            if let Ok(url) = Url::parse(url) {
+                book.record_announced_url(id, &url);
+            }
+        }
 
         SharedState {
             settings,
@@ -220,6 +226,17 @@ impl SharedState {
             self.update_address_book(|book| book.record_disk(id, disk));
         }
         Ok(())
+    }
+
+    /// Stores the peer URL that a member has announced, unless the flags or the store have it. A
+    /// failure is only logged, since the URL is not needed until the next start.
+    pub(crate) fn remember_url(&self, id: NodeId, url: &Url) {
+        if self.address_book(|book| book.is_configured_url(id, url)) {
+            return;
+        }
+        if let Err(error) = self.directory().record_move(id, url.to_string()) {
+            slog::warn!(self.log, "cannot store the new address of node {id}: {error}");
+        }
     }
 
     /// Marks the data directory as unusable. The caller halts even if that fails.

@@ -61,6 +61,10 @@ pub(crate) struct DirMetadata {
     /// The members that have last connected to this node from another disk than their own.
     #[serde(default)]
     pub(crate) lost_members: BTreeSet<NodeId>,
+    /// The peer URL of each member that has announced one that was neither in the store nor in
+    /// `--cluster`.
+    #[serde(default)]
+    pub(crate) moved_members: BTreeMap<NodeId, String>,
     /// A random ID for this directory, which lets peers detect that the directory has been
     /// replaced.
     pub(crate) disk: u64,
@@ -202,6 +206,16 @@ impl DataDir {
         })
     }
 
+    /// Durably records a member's new peer URL. Writes nothing if it is already known.
+    pub(crate) fn record_move(&mut self, id: NodeId, url: String) -> Result<(), String> {
+        if self.meta.moved_members.get(&id) == Some(&url) {
+            return Ok(());
+        }
+        self.update(|meta| {
+            meta.moved_members.insert(id, url);
+        })
+    }
+
     /// Durably gives the directory a new cluster ID, so that the former members can no longer
     /// connect to this node.
     pub(crate) fn start_new_cluster(&mut self) -> Result<(), String> {
@@ -327,6 +341,7 @@ mod tests {
             founders: Some(Founders(vec![u64::MAX, 4, 5])),
             registered_disks: BTreeMap::from([(4, 6)]),
             lost_members: BTreeSet::from([2]),
+            moved_members: BTreeMap::from([(1, "http://127.0.0.1:9".into())]),
             disk: 5,
             starts: 7,
             has_been_active: true,

@@ -335,6 +335,8 @@ fn admit(shared: &SharedState, hello: &Hello, url: &Url) -> Result<HandshakeDeci
 
     // The peer may only have been started on the wrong directory, such as an unmounted volume.
     shared.directory().set_lost(hello.from, false)?;
+
+    shared.remember_url(hello.from, url);
     shared.update_address_book(|book| book.record_hello(hello.from, url, &hello.client));
     Ok(HandshakeDecision::Accepted)
 }

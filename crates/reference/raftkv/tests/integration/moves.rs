@@ -52,3 +52,23 @@ fn one_node_moves_without_a_change_to_the_others() {
         eventually("the moved node serves", || nodes[id - 1].get("/k").text() == "v");
     }
 }
+
+#[test]
+fn nodes_move_in_turn_knowing_only_their_own_new_address() {
+    let dir = TempDir::new();
+    let original = [address(), address(), address()];
+    let mut nodes = grown_cluster(&dir, &original);
+
+    for id in [2, 3, 1] {
+        let mut addresses = original.clone();
+        addresses[id - 1] = address();
+        nodes[id - 1].kill();
+        nodes[id - 1] = Node::new(&dir, id as u64, &addresses.join(","), &[]);
+        nodes[id - 1].start();
+        for node in &nodes {
+            let members = || node.get("/v1/members").text();
+            eventually("the node has heard of the move", || members().contains(&addresses[id - 1]));
+        }
+        eventually("the moved node serves", || nodes[id - 1].get("/k").text() == "v");
+    }
+}
