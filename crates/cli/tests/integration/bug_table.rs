@@ -47,6 +47,8 @@ const SAMPLE: &str = "
     plain/none,thread,child,unreachable,garbage,stale-read,drop-write,claim-removal
     joined/exit-1
     removal-refused/none,claim-removal
+    removal-refused-to-the-end+no-events/none,stop-applying,mute
+    removal-timed-out-to-the-end/none,mute
     first/wont-start
     refilled/none,usurp,forget-term,lose-log
     bit-rot/none,mute,forbidden,lose-log

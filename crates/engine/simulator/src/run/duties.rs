@@ -1,6 +1,6 @@
 //! The choice of the nodes that a check looks at, which only the [roster](squall_checker::Roster) makes.
 
-use squall_checker::{Duty, Owed};
+use squall_checker::{Duty, Owed, Seat};
 use squall_system::NodeSet;
 use squall_trace::{AppliedExemption, Exemption};
 
@@ -23,6 +23,19 @@ impl Simulator<'_> {
                 && roster.owes(node.id, duty) == Owed::Yes
         };
         self.cluster.ids(owes).intersection(self.world.phases.healed)
+    }
+
+    /// Records the exemption of each of the `leaving` nodes that may have been removed or demoted already.
+    /// A repeated change is about to end that doubt, without any check having looked at the node.
+    pub(super) fn record_doubts_about_leaving(&mut self, leaving: NodeSet) {
+        for id in leaving.iter() {
+            let is_in_doubt = self.world.checker().roster().seat(id) == Seat::InDoubt;
+            if is_in_doubt && self.cluster[id].is_up() {
+                let detail =
+                    format!("an unanswered request may have taken n{id} out, so it need not serve");
+                self.world.exempt(AppliedExemption::new(Exemption::ChangeInDoubt, [id], detail));
+            }
+        }
     }
 
     /// Records the exemption of each node that [`owing`](Self::owing) still leaves out because of a doubt.

@@ -46,7 +46,12 @@ impl Birth {
 
     /// Returns whether the process has started before a time of the run, and has reached it.
     pub(crate) fn has_lived_through(&self, time: Duration) -> bool {
-        self.time < time && time <= self.time + self.instant.elapsed()
+        self.time < time && time <= self.time_of_run()
+    }
+
+    /// Returns the time that has passed since the run began.
+    pub(crate) fn time_of_run(&self) -> Duration {
+        self.time + self.instant.elapsed()
     }
 }
 

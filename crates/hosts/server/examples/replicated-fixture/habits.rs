@@ -25,8 +25,8 @@ pub(crate) const LOCAL_READS: Habit = Habit("LOCAL_READS");
 pub(crate) const NO_EMPTY_ENTRY: Habit = Habit("NO_EMPTY_ENTRY");
 /// This node has the shortest election timeout, so that the leader doesn't depend on the seed.
 pub(crate) const FAVORITE: Habit = Habit("FAVORITE");
-/// A leader refuses to remove a member.
-pub(crate) const POSTPONES_REMOVALS: Habit = Habit("POSTPONES_REMOVALS");
+/// A leader refuses to remove a member, until the time of the incidents.
+const POSTPONES_REMOVALS: Habit = Habit("POSTPONES_REMOVALS");
 /// A leader continues in its term after a restart.
 const RESUMES: Habit = Habit("RESUMES");
 /// A node with an empty log asks the others to add it.
@@ -101,6 +101,11 @@ impl Habit {
             && BIRTH.has_lived_through(INCIDENT_TIME)
             && !HAS_HAPPENED.swap(true, SeqCst)
     }
+}
+
+/// Returns whether this node refuses to remove a member for now.
+pub(crate) fn postpones_removals() -> bool {
+    POSTPONES_REMOVALS.is_on() && BIRTH.time_of_run() < INCIDENT_TIME
 }
 
 /// Runs the habits that belong to the start of a process.

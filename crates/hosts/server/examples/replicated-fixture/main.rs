@@ -812,7 +812,7 @@ impl Node {
             return Ok(request.body.clone());
         }
 
-        let is_postponed = request.path == "remove" && habits::POSTPONES_REMOVALS.is_on();
+        let is_postponed = request.path == "remove" && habits::postpones_removals();
         if is_postponed || !self.may_change_members() {
             return Err(Response::new(REFUSED, "busy"));
         }
