@@ -514,7 +514,7 @@ fn regression_test_that_no_longer_runs_as_recorded_runs_its_origin() {
     assert!(fixed.contains(sweep), "{fixed}");
 
     tmp.write("s.toml", "invalid");
-    assert!(words(&tmp, 5, "corpus verify --max-events 40k").contains("cannot run its origin"));
+    assert!(words(&tmp, 6, "corpus verify --max-events 40k").contains("cannot run its origin"));
 }
 
 #[test]

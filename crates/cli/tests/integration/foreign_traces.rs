@@ -166,7 +166,7 @@ fn rounded_seed_is_read_but_not_replayed() {
     assert!(embedded_data(&trace.run("report", &["-o", "-"]).stdout)["about"]["seed"].is_null());
 
     let replayed = trace.run("replay", &[]);
-    assert!(replayed.code == 2 && replayed.stderr.contains("jq"), "{replayed:?}");
+    assert!(replayed.code == 2 && replayed.stderr.contains("original trace"), "{replayed:?}");
 }
 
 #[test]

@@ -2,6 +2,8 @@
 
 use std::fs;
 
+use serde_json::Value;
+
 use crate::corpus::{UNRELIABLE, add, expect, replace_line, words};
 use crate::test_dir::TestDir;
 
@@ -77,11 +79,11 @@ fn case_keeps_the_scenario_and_the_rate_of_its_sweep() {
 
     // One event allows one other seed, so only the sweep can have seen enough failures.
     let latest = add(&tmp, "latest --expect pass --max-events 1 --dir latest");
-    assert!(read(&tmp, &latest).contains("seeds = 59 }"));
+    assert!(read(&tmp, &latest).contains("seeds = 59,"));
     let path = add(&tmp, &format!("{} --max-events 1", printed_addition(&output)));
     let text = read(&tmp, &path);
     assert!(
-        text.contains("of = \"origin\", seeds = 59 }") && text.contains("[origin-copy]"),
+        text.contains("of = \"origin\", seeds = 59,") && text.contains("[origin-copy]"),
         "{text}"
     );
     check_guard(&tmp, &path);
@@ -103,19 +105,76 @@ fn other_scenario_with_the_same_name_is_not_the_origin_of_a_trace() {
 }
 
 #[test]
-fn fix_may_change_the_faults_after_the_violation_but_not_add_an_exemption() {
+fn fix_may_change_the_faults_after_the_violation_and_bring_an_exemption() {
     let tmp = TestDir::empty("guard-later-faults");
-    expect(&tmp, 100, "run disk-storm --inject-bug blank-disk-accepted --seed 558676 --no-verify");
+    let scenario = "about = 'A follower loses its disk.'\nlimits.duration = '2s'
+        allow = { data-loss = 1, silent-loss = 1 }\ninject-bug = 'blank-disk-accepted'\n[[fault]]
+        disk = { at = '1s', for = '1ms', target = 'follower', what = 'wipe' }";
+    tmp.write("s.toml", scenario);
+    expect(&tmp, 100, "run s.toml --seed 1 --no-verify");
     let path = add(&tmp, "latest --expect pass");
-    let with_bug = read(&tmp, &path);
-
-    // The fixed node refuses to start, which might also hide the bug. So the user has to confirm it.
-    replace_line(&tmp, &path, "inject-bug", "");
-    let output = words(&tmp, 6, "corpus verify --max-events 200k");
-    assert!(output.contains("`damaged-exit` applied (if the fix") && !output.contains("raise"));
-
-    tmp.write(&path, with_bug.replace("exemptions = [", "exemptions = ['damaged-exit', "));
     check_guard(&tmp, &path);
+
+    // The fixed node refuses to start.
+    assert!(words(&tmp, 0, &format!("run {path}")).contains("damaged-exit"));
+}
+
+#[test]
+fn rate_never_comes_from_a_list_of_seeds() {
+    let tmp = TestDir::empty("guard-chosen");
+    tmp.write("s.toml", unreliable_scenario());
+    let swept = expect(&tmp, 100, "sweep s.toml --seeds 0..40 --format json").stdout;
+    let records = swept.lines().map(|line| serde_json::from_str::<Value>(line).unwrap());
+    let failed = records.filter(|record| record["type"] == "run" && record["verdict"] == "fail");
+    tmp.write("seeds", String::from_iter(failed.map(|run| format!("{}\n", run["seed"]))));
+
+    let output = expect(&tmp, 100, "sweep s.toml --seeds @seeds").stdout;
+    let case = read(&tmp, &add(&tmp, printed_addition(&output)));
+    let rate = &toml::from_str::<toml::Table>(&case).unwrap()["failure-rate"];
+    assert!(rate["failed"].as_integer() < rate["seeds"].as_integer(), "{rate}");
+}
+
+#[test]
+fn rate_of_an_earlier_format_does_not_end_the_search() {
+    let tmp = TestDir::empty("guard-overstated");
+    tmp.write("s.toml", unreliable_scenario());
+    let case =
+        "squall-case = '1.3'\ntitle = 'x'\nseed = 1\nsut = 'squall-demo'\nlimits.duration = '100ms'
+        expect = { verdict = 'pass', signatures = ['linearizable/*'] }\norigin.scenario = 's.toml'
+        failure-rate = { of = 'origin', failed = 11, seeds = 11 }";
+    tmp.write("old.case.toml", case);
+    tmp.write("s.toml", unreliable_scenario().replace("inject-bug", "# inject-bug"));
+
+    let output = words(&tmp, 0, "replay old.case.toml --max-events 50k");
+    assert!(output.contains("did not occur in ") && !output.contains(" 5 other seeds"), "{output}");
+}
+
+#[test]
+fn case_is_verified_under_any_name() {
+    let tmp = TestDir::empty("guard-misnamed");
+    fs::create_dir(tmp.path("traces")).unwrap();
+    tmp.write("traces/README.md", "Each case starts with:\n\nsquall-case = '1.4'\n");
+    let case = "squall-case = '1.4'\ntitle = 'x'\nseed = 1\nexpect.verdict = 'pass'
+        sut = 'squall-demo'\ninject-bug = 'lost-writes'\nlimits.duration = '300ms'";
+    for name in ["traces/a.toml", "traces/b"] {
+        tmp.write(name, case);
+    }
+    assert!(words(&tmp, 100, "corpus verify").contains("0 of 2 files"));
+}
+
+#[test]
+fn case_may_have_thousands_of_faults() {
+    let tmp = TestDir::empty("guard-large");
+    let scenario = "about = 'x'\nsut = 'squall-demo'\nlimits.duration = '12s'\ncluster.clients = 1
+        workload.pace.closed.think = '1s'\n[[swarm]]
+        pause = { on = 1, every = '1ms', for = '1us', limit = 12_000 }";
+    tmp.write("s.toml", scenario);
+    expect(&tmp, 0, "run s.toml --seed 1 --no-verify --trace t.jsonl");
+
+    let path = add(&tmp, "t.jsonl");
+    assert!(read(&tmp, &path).len() > 1 << 20);
+    expect(&tmp, 0, &format!("run {path} --no-verify --trace again.jsonl"));
+    expect(&tmp, 0, "replay again.jsonl");
 }
 
 #[test]

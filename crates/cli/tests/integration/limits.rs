@@ -19,7 +19,7 @@ fn file_that_is_one_byte_too_large_is_refused() {
     let tmp = TestDir::empty("file-limits");
     for (line, mebibytes) in [
         ("run big.toml", 1),
-        ("replay big.case.toml", 1),
+        ("replay big.case.toml", 64),
         ("sweep steady --known-failures big.toml", 1),
         ("sweep steady --seeds @big.txt", 16),
         ("sweep merge . --manifest big.json", 128),

@@ -5,6 +5,7 @@
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
 mod bad_input;
+mod blind_seeds;
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 mod bug_table;
 mod built_in;
@@ -19,6 +20,7 @@ mod frozen;
 mod guards;
 mod help;
 mod html_report;
+mod identity;
 mod init;
 mod init_observe;
 mod init_upgrade;
@@ -34,9 +36,13 @@ mod run;
 mod schedulers;
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 mod server;
+#[cfg(all(target_os = "linux", target_arch = "x86_64"))]
+mod server_cases;
 mod setup_errors;
 mod shrink;
 mod subprocess;
+#[cfg(unix)]
+mod sudden_end;
 mod supervisor;
 mod sweep;
 mod sweep_resume;

@@ -1,14 +1,50 @@
 //! The violations found in a run.
 //!
-//! Only the first violation with each signature, subject and [`Wording`] is kept. Once a run is broken
-//! it tends to stay broken, and thousands of repeats would bury the original failure.
-
-use std::collections::BTreeSet;
+//! Every violation is kept, even one that seems to repeat another. A known failure may explain only the
+//! first of them, so only the judge can tell whether the second says anything new.
 
 use squall_history::OpId;
 use squall_system::{Nanos, NodeId, RaftEvent, RaftEventKind, RaftEventKinds};
 use squall_trace::violation::ViolationKind;
-use squall_trace::{CheckId, Event, Signature, Subject, Violation, Wording};
+use squall_trace::{CheckId, Event, Inconclusive, InconclusiveCause, Violation};
+
+/// The memory that the violations of one run may take, in bytes.
+const MAX_BYTES: usize = 256 << 20;
+
+/// The memory that a violation takes besides its message, roughly.
+const VIOLATION_BYTES: usize = 512;
+
+/// A list of violations that can't exhaust the memory.
+#[derive(Debug, Default)]
+pub struct ViolationList {
+    kept: Vec<Violation>,
+    bytes: usize,
+}
+
+impl ViolationList {
+    /// Adds a violation, unless the list is full.
+    pub fn push(&mut self, violation: Violation) {
+        self.bytes += VIOLATION_BYTES + violation.message.len();
+        if !self.has_overflowed() || self.kept.is_empty() {
+            self.kept.push(violation);
+        }
+    }
+
+    /// Returns `true` if the list is full, so that it may lack some violations.
+    #[must_use]
+    pub fn has_overflowed(&self) -> bool {
+        self.bytes > MAX_BYTES
+    }
+
+    /// Returns the violations, and the reason why the run can't pass if some of them were lost.
+    #[must_use]
+    pub fn finish(self) -> (Vec<Violation>, Option<Inconclusive>) {
+        let reason = "the run had too many violations to judge them all; shorten it";
+        let doubt = Inconclusive::new(InconclusiveCause::RunLimit, reason);
+        let doubt = self.has_overflowed().then_some(doubt);
+        (self.kept, doubt)
+    }
+}
 
 /// A kind of violation that is inferred from Raft events.
 pub(crate) trait Invariant: ViolationKind {
@@ -49,14 +85,13 @@ pub(crate) struct NodeEvent<'a> {
     pub(crate) raft_event: &'a RaftEvent,
 }
 
-/// The violations of a run, in order of discovery and without repetitions.
+/// The violations of a run, in order of discovery.
 #[derive(Debug, Default)]
 pub(crate) struct ViolationLog {
-    found: Vec<Violation>,
+    found: ViolationList,
     /// The number of violations at the start of `found` whose time and log index have already been
     /// filled in.
     annotated: usize,
-    seen: BTreeSet<(Signature, Subject, Option<Wording>)>,
     /// The kinds of Raft event that the system has declared or emitted so far.
     pub(crate) reported: RaftEventKinds,
     /// The kinds of Raft event that the system reports but the checks can't interpret, because
@@ -84,31 +119,14 @@ impl ViolationLog {
             && !(inputs.needs_conf_index && self.lacks_conf_index)
     }
 
-    /// Adds a violation, unless one with the same signature, subject and wording has already been added.
+    /// Adds a violation.
     ///
     /// # Panics
     ///
     /// Panics if the violation cites no events as evidence.
     pub(crate) fn add(&mut self, violation: Violation) {
         assert!(!violation.core.is_empty(), "violation has no evidence: {}", violation.message);
-        let wording = violation.signature.wording(&violation.message);
-        if self.seen.insert((violation.signature.clone(), violation.subject(), wording)) {
-            self.found.push(violation);
-        }
-    }
-
-    /// Adds violations even if they repeat earlier ones. A known failure may only explain some of them,
-    /// so the judge must see each.
-    pub(crate) fn add_with_repetitions(&mut self, violations: Vec<Violation>) {
-        self.found.extend(violations);
-    }
-
-    /// Lets the next process of `node` report the crashes of its earlier ones again. The same
-    /// message may then have other circumstances, and another cause.
-    pub(crate) fn start(&mut self, node: NodeId) {
-        self.seen.retain(|(signature, subject, _)| {
-            *subject != Subject::Node(node) || signature.check() != Some(CheckId::Sut)
-        });
+        self.found.push(violation);
     }
 
     /// Adds a violation whose evidence is the given `(node, sequence number)` pairs. Does nothing
@@ -142,35 +160,35 @@ impl ViolationLog {
     /// previous call.
     #[inline]
     pub(crate) fn annotate(&mut self, event: &Event) {
-        if self.annotated < self.found.len() {
+        if self.annotated < self.found.kept.len() {
             self.annotate_new(event);
         }
     }
 
     #[cold]
     fn annotate_new(&mut self, event: &Event) {
-        for violation in &mut self.found[self.annotated..] {
+        for violation in &mut self.found.kept[self.annotated..] {
             violation.at = event.at;
             violation.indexes.extend(event.kind.subject().index.filter(|index| *index > 0));
         }
-        self.annotated = self.found.len();
+        self.annotated = self.found.kept.len();
     }
 
     /// Returns the violations in order of discovery.
     pub(crate) fn found(&self) -> &[Violation] {
-        &self.found
+        &self.found.kept
     }
 
     /// Returns the violations, sorted by the sequence number of the last event that each one cites.
-    /// Ties keep their order of discovery.
+    /// Ties keep their order of discovery. Also returns a doubt if the log has overflowed.
     ///
     /// A complaint about the order of events goes before the violations that it may explain.
-    pub(crate) fn into_sorted(self) -> Vec<Violation> {
-        let mut found = self.found;
+    pub(crate) fn into_sorted(self) -> (Vec<Violation>, Option<Inconclusive>) {
+        let (mut found, overflow) = self.found.finish();
         found.sort_by_key(|violation| match violation.is_from(CheckId::Adapter) {
             true => (violation.core.first().copied(), 0),
             false => (violation.core.last().copied(), 1),
         });
-        found
+        (found, overflow)
     }
 }

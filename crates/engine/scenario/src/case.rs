@@ -5,12 +5,12 @@
 //! failing run is saved, its random faults are replaced by an explicit list.
 //!
 //! ```toml
-//! squall-case = "1.3"
+//! squall-case = "1.4"
 //! title = "A partitioned follower serves a stale read"
 //! expect = { verdict = "fail", signatures = ["linearizable/stale-read"] }
 //! seed = 3
 //! origin = { scenario = "partitions", set = ["cluster.nodes=3"] }
-//! failure-rate = { of = "case", failed = 10, seeds = 23, actions = 1 }
+//! failure-rate = { of = "case", failed = 10, seeds = 23, actions = 1, unsupported = [] }
 //! recorded = { squall = "0.1.0", system = "raft-rs 0.7.0", hash = "d90420086854", events = 65957 }
 //!
 //! name = "stale-read"
@@ -39,7 +39,6 @@ use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};
 
 use serde_json::{Map, Value};
-use squall_trace::Exemption;
 
 use crate::expect::Expectation;
 use crate::faults::ScriptedFault;
@@ -48,9 +47,9 @@ use crate::syntax::quantity::write_seed;
 
 /// The version of the case format that is written. The parser accepts any version with the same
 /// major number.
-pub const CASE_VERSION: &str = "1.3";
+pub const CASE_VERSION: &str = "1.4";
 
-/// The name of the known failure in which a case lists the other failures of its run.
+/// The start of the names of the known failures in which a case lists the other failures of its run.
 pub const OTHER_FAILURES: &str = "seen-with-this-bug";
 
 /// A saved run: a scenario, a seed and the expected verdict.
@@ -122,8 +121,9 @@ pub struct FailureRate {
     /// The fewest faults and scripted operations that took place in a seed that failed. A run with
     /// fewer has not tested the case, so its pass is no evidence of a fix.
     pub actions: u64,
-    /// The exemptions that applied in the seeds. A pass with any other is no evidence of a fix.
-    pub exemptions: BTreeSet<Exemption>,
+    /// The settings, kinds of fault and IDs of faults in the case that the system didn't support when
+    /// the rate was measured. The bug doesn't need these. `None` in a format before 1.4.
+    pub unsupported: Option<BTreeSet<String>>,
 }
 
 impl FailureRate {
@@ -270,7 +270,7 @@ impl Case {
             }
             write_key(&mut out, "origin", &origin);
         }
-        if let Some(FailureRate { of, failed, seeds, actions, exemptions }) = &self.failure_rate {
+        if let Some(FailureRate { of, failed, seeds, actions, unsupported }) = &self.failure_rate {
             let mut rate = serde_json::json!({ "failed": failed, "seeds": seeds });
             if let Some(guard) = of {
                 rate["of"] = guard.name().into();
@@ -278,8 +278,8 @@ impl Case {
             if *actions > 0 {
                 rate["actions"] = (*actions).into();
             }
-            if !exemptions.is_empty() {
-                rate["exemptions"] = exemptions.iter().map(|exemption| exemption.name()).collect();
+            if let Some(unsupported) = unsupported {
+                rate["unsupported"] = unsupported.iter().map(String::as_str).collect();
             }
             write_key(&mut out, "failure-rate", &rate);
         }

@@ -18,7 +18,7 @@ pub const DIAGNOSTIC_CODES: &[(&str, &str)] = &[
     ),
     (
         "S002",
-        "The file is too large.\nScenario files are limited to 1 MiB. Check that you did \
+        "The file is too large.\nScenario files are limited to 1 MiB, and cases to 64 MiB. Check that you did \
              not pass another kind of file, such as a trace.",
     ),
     (

@@ -5,12 +5,12 @@ use std::fmt;
 use serde_json::{Value as Json, json};
 use squall_system::Nanos;
 use squall_system::options::MILLISECOND;
-use squall_trace::{CheckId, Signature, SignaturePattern};
+use squall_trace::{CheckId, Signature, SignaturePattern, Violation, Wording};
 
 use crate::syntax::quantity::format_duration;
 use crate::syntax::reader::{Reader, Table};
 use crate::syntax::schema::{
-    self, described, one_of, one_or_more, properties, reference, table as table_of,
+    self, described, one_of, one_or_more, properties, reference, table as table_of, text,
 };
 use crate::syntax::source::Node;
 
@@ -26,20 +26,31 @@ pub struct Expectation {
     /// [same failure](SignaturePattern::same_failure) counts. If the test must pass, these are the
     /// failures that it had before its bug was fixed.
     pub signatures: Vec<SignaturePattern>,
+    /// The wording that a failure must also have, if its message quotes the system under test.
+    pub wording: Option<Wording>,
 }
 
 impl Expectation {
-    /// Creates the expectation that one failure occurs.
+    /// Creates the expectation that the failure of `violation` occurs.
     #[must_use]
-    pub fn failure(signature: impl Into<SignaturePattern>) -> Self {
-        Expectation { must_fail: true, signatures: vec![signature.into()] }
+    pub fn failure(violation: &Violation) -> Self {
+        let signatures = vec![violation.signature.clone().into()];
+        Expectation { must_fail: true, signatures, wording: violation.wording() }
     }
 
-    /// Returns `true` if `signature` is one of the failures that the test is about, whether that
-    /// must occur or has been fixed.
+    /// Returns `true` if a violation with this `signature` and `message` is one of the failures that
+    /// the test is about, whether that must occur or has been fixed.
     #[must_use]
-    pub fn is_about(&self, signature: &Signature) -> bool {
+    pub fn is_about(&self, signature: &Signature, message: &str) -> bool {
         self.signatures.iter().any(|pattern| pattern.same_failure().matches(signature))
+            && self.has_wording_of(signature, message)
+    }
+
+    /// Returns `true` unless the test requires another wording than that of a violation.
+    #[must_use]
+    pub fn has_wording_of(&self, signature: &Signature, message: &str) -> bool {
+        let Some(required) = &self.wording else { return true };
+        signature.wording(message).is_none_or(|wording| wording == *required)
     }
 
     /// Returns `true` if `pattern` could match one of the failures that the test is about.
@@ -95,7 +106,7 @@ pub(crate) fn expect(reader: &mut Reader, top: Table<'_>) -> (Expectation, Recov
     let Some(node) = top.get("expect") else {
         return (Expectation::default(), RecoveryBounds::default());
     };
-    let table = reader.table(node, "[expect]", &["verdict", "signatures", "recovery"]);
+    let table = reader.table(node, "[expect]", &["verdict", "signatures", "wording", "recovery"]);
     let bounds = reader.optional(table, "recovery", recovery);
 
     // A section that only bounds the recovery time may omit the verdict.
@@ -113,7 +124,15 @@ pub(crate) fn expect(reader: &mut Reader, top: Table<'_>) -> (Expectation, Recov
         false => reader.optional(table, "signatures", list),
     };
     let signatures = signatures.unwrap_or_default();
-    (Expectation { must_fail, signatures }, bounds.unwrap_or_default())
+
+    let wording = reader.optional(table, "wording", Reader::text);
+    let wording = wording.as_deref().map(Wording::from_text);
+    if let Some(span) = table.key_span("wording")
+        && table.get("signatures").is_none()
+    {
+        reader.error("S014", "`wording` requires `signatures`", span, "it only narrows those");
+    }
+    (Expectation { must_fail, signatures, wording }, bounds.unwrap_or_default())
 }
 
 /// Parses `expect.recovery`.
@@ -140,6 +159,9 @@ pub(crate) fn expect_document(expect: &Expectation, recovery: RecoveryBounds) ->
     if !expect.signatures.is_empty() {
         document["signatures"] = json!(expect.signatures);
     }
+    if let Some(wording) = &expect.wording {
+        document["wording"] = wording.as_str().into();
+    }
 
     if let Some(max) = recovery.max {
         document["recovery"]["max"] = format_duration(max).into();
@@ -162,6 +184,9 @@ pub(crate) fn expect_schema() -> Json {
         /// The failures that must occur, each as check/kind or check/*. With the verdict `pass`, the
         /// failures that occurred before the bug was fixed.
         "signatures": one_or_more(schema::signature()),
+        /// The constant text that a failure's message must also have, if it quotes the system. It has
+        /// the form of the filter `wording:`.
+        "wording": text(),
     };
     described(table_of(&[], fields), "The expected result. By default, every seed must pass.")
 }

@@ -3,6 +3,13 @@
 //! Checks only report violations. The judge gives each a [`Status`], which the trace and the verdict
 //! carry to every command.
 //!
+//! # Repeats
+//!
+//! A failure is identified by its signature and, if it quotes the system, by its [`Wording`]. But two
+//! occurrences of one failure can have different statuses, because a known failure also depends on the
+//! node, the time and the circumstances. So no host or check drops a repeat. The judge does, once it has
+//! given both the same status.
+//!
 //! # Evidence for a known failure
 //!
 //! Almost every run has an election, so "a stale read after an election" would describe any bug that
@@ -125,18 +132,20 @@ impl<'a> Judge<'a> {
     /// Assigns a status to each violation. Returns the first one for each signature, set of
     /// circumstances, status, [`Wording`] and subject, up to [`MAX_SUBJECTS`].
     ///
-    /// Known violations therefore never displace a new one.
+    /// Known violations therefore never displace a new one, and nothing displaces the failure that the
+    /// scenario is about.
     #[must_use]
     pub fn judge(&self, mut violations: Vec<Violation>) -> Vec<Violation> {
         type SubjectsByWording = BTreeMap<Option<Wording>, BTreeSet<Subject>>;
 
-        let mut reported: BTreeMap<(String, Status), SubjectsByWording> = BTreeMap::new();
+        let mut reported: BTreeMap<(String, Status, bool), SubjectsByWording> = BTreeMap::new();
         violations.retain_mut(|violation| {
             violation.status = self.status(violation);
-            let group = (violation.label(), violation.status.clone());
+            let is_tested = self.scenario.expect.is_about(&violation.signature, &violation.message);
+            let group = (violation.label(), violation.status.clone(), is_tested);
             let wordings = reported.entry(group).or_default();
 
-            let wording = violation.signature.wording(&violation.message);
+            let wording = violation.wording();
             if wordings.len() == MAX_WORDINGS && !wordings.contains_key(&wording) {
                 return false;
             }
@@ -157,7 +166,7 @@ impl<'a> Judge<'a> {
         }
 
         let expect = &self.scenario.expect;
-        if expect.must_fail && expect.is_about(&violation.signature) {
+        if expect.must_fail && expect.is_about(&violation.signature, &violation.message) {
             return Status::Expected;
         }
         Status::New
@@ -181,7 +190,8 @@ impl<'a> Judge<'a> {
         // Check the conditions on the run as a whole.
         for (filters, is_required) in [(&entry.earlier, true), (&entry.absent, false)] {
             for filter in filters {
-                let has_occurred = self.matching(filter).any(|event| event.at <= end);
+                let has_occurred =
+                    self.matching(filter).first().is_some_and(|event| event.at <= end);
                 if (has_occurred || filter.matches(&report)) != is_required {
                     return false;
                 }
@@ -207,8 +217,11 @@ impl<'a> Judge<'a> {
         filter: &Query,
         periods: &[RangeInclusive<Nanos>],
     ) -> bool {
-        self.matching(filter).any(|event| {
-            self.is_on(node, event) && periods.iter().any(|period| period.contains(&event.at))
+        let events = self.matching(filter);
+        periods.iter().any(|period| {
+            let first = events.partition_point(|event| event.at < *period.start());
+            let mut during = events[first..].iter().take_while(|event| event.at <= *period.end());
+            during.any(|event| self.is_on(node, event))
         })
     }
 
@@ -250,9 +263,9 @@ impl<'a> Judge<'a> {
     }
 
     /// Returns the events that have matched `filter`, oldest first.
-    fn matching(&self, filter: &Query) -> impl Iterator<Item = &Event> {
+    fn matching(&self, filter: &Query) -> &[Event] {
         let found = self.matches.iter().find(|(other, _)| *other == filter);
-        found.expect("the filter belongs to the scenario").1.iter()
+        &found.expect("the filter belongs to the scenario").1
     }
 }
 

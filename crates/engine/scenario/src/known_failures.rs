@@ -19,8 +19,9 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value as Json, json};
 use squall_system::Nanos;
-use squall_trace::{Circumstance, Query, SignaturePattern, Violation};
+use squall_trace::{Circumstance, Query, Signature, SignaturePattern, Violation};
 
+use crate::case::OTHER_FAILURES;
 use crate::expect::signature;
 use crate::syntax::quantity::format_duration;
 use crate::syntax::reader::{Reader, Table};
@@ -105,6 +106,10 @@ impl KnownFailure {
         let [events, earlier, absent] = ["events", "earlier", "absent"].map(|key| {
             reader.optional(table, key, |r, n| r.list(n, event_filter)).unwrap_or_default()
         });
+
+        // Evidence is often copied from a log, whose bars must not let the entry match more.
+        let [events, earlier] = [events, earlier]
+            .map(|filters| Vec::from_iter(filters.into_iter().map(Query::without_alternatives)));
 
         let within = reader.optional(table, "within", |r, n| r.duration_at_least(n, 0));
         if let Some(span) = table.key_span("within")
@@ -200,6 +205,33 @@ impl KnownFailure {
         let has_wrong_data = checks.any(|check| check.category().is_wrong_data());
         let has_symptom = self.signatures.iter().any(SignaturePattern::has_symptom);
         has_wrong_data || has_symptom && self.earlier.is_empty()
+    }
+
+    /// Returns `true` if a case has this entry for the other failures of its run.
+    #[must_use]
+    pub fn is_seen_with_bug(&self) -> bool {
+        self.name.starts_with(OTHER_FAILURES)
+    }
+
+    /// Returns `true` if the entry seems to be for a violation with this `signature` and `message`, but
+    /// has only a part of its identity: the start of its wording, or `-` for the letters of a field.
+    #[must_use]
+    pub fn is_incomplete_for(&self, signature: &Signature, message: &str) -> bool {
+        /// The fewest words in a wording that has been cut. An apostrophe splits a word in two.
+        const MIN_CUT_WORDS: usize = 16;
+
+        if !self.signatures.iter().any(|pattern| pattern.matches(signature)) {
+            let ascii = signature.replace(|c: char| !c.is_ascii(), "-").parse();
+            let matches = |ascii| self.signatures.iter().any(|pattern| pattern.matches(&ascii));
+            return ascii.is_ok_and(matches);
+        }
+
+        let Some(whole) = signature.wording(message) else { return false };
+        self.events.iter().filter_map(Query::wording).any(|wording| {
+            let words = wording.as_str().split(|c: char| !c.is_alphabetic());
+            let is_long = words.filter(|word| !word.is_empty()).count() >= MIN_CUT_WORDS;
+            is_long && whole != *wording && whole.as_str().starts_with(wording.as_str())
+        })
     }
 
     /// Returns all of the entry's filters.

@@ -53,15 +53,16 @@ pub fn parse_scenario_bytes(
     bytes: &[u8],
     overrides: &[(String, String)],
 ) -> Result<Scenario, Diagnostics> {
-    parse_scenario(file_name, &decode_text(file_name, bytes)?, overrides)
+    parse_scenario(file_name, &decode_text(file_name, bytes, MAX_SCENARIO_BYTES)?, overrides)
 }
 
 /// Checks the size and encoding of a file and returns its text.
 pub(crate) fn decode_text<'a>(
     file_name: &str,
     bytes: &'a [u8],
+    max_bytes: usize,
 ) -> Result<Cow<'a, str>, Diagnostics> {
-    text_file::decode(bytes, MAX_SCENARIO_BYTES).map_err(|error| text_diagnostic(file_name, error))
+    text_file::decode(bytes, max_bytes).map_err(|error| text_diagnostic(file_name, error))
 }
 
 /// Parses a scenario from TOML or JSON text.
@@ -158,10 +159,6 @@ pub fn parse_fault(document: &serde_json::Value) -> Result<ScriptedFault, Invali
 
 /// Parses TOML or JSON text into a tree of values.
 pub(crate) fn parse_tree(file_name: &str, text: &str) -> Result<Node, Diagnostics> {
-    if text.len() > MAX_SCENARIO_BYTES {
-        return Err(text_diagnostic(file_name, TextError::TooLarge(MAX_SCENARIO_BYTES)));
-    }
-
     let origin = Origin { source: 0, shift: 0 };
     if text.trim_start().starts_with('{') {
         json::parse(text, origin).map_err(|error| {
@@ -270,7 +267,7 @@ impl KnownFailure {
     /// Returns diagnostics for invalid TOML, or else for every invalid key, pattern and filter, and
     /// for every repeated name.
     pub fn parse_list(file_name: &str, bytes: &[u8]) -> Result<Vec<KnownFailure>, Diagnostics> {
-        let text = &decode_text(file_name, bytes)?;
+        let text = &decode_text(file_name, bytes, MAX_SCENARIO_BYTES)?;
         let root = parse_tree(file_name, text)?;
 
         let mut reader = Reader::new();

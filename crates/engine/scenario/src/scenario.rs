@@ -12,8 +12,10 @@ use squall_system::{
     Nanos, NodeId, NodeSet, NodeSettings, OptionValues, PortableSettings, options,
 };
 use squall_trace::CoveragePoint;
+use squall_trace::{Query, Violation, Wording};
 
 use crate::assertion::Assertion;
+use crate::case::OTHER_FAILURES;
 use crate::expect::{Expectation, RecoveryBounds};
 use crate::faults::{LinkOptions, RandomFaultGenerator, ScriptedFault};
 use crate::known_failures::KnownFailure;
@@ -97,12 +99,54 @@ impl Scenario {
         self.known_failures.extend(entries);
     }
 
-    /// Adds known failures, except those that could be about the bug in [`expect`](Self::expect), which
-    /// says itself whether that may occur.
+    /// Adds known failures, but not for the bug in [`expect`](Self::expect), which says itself whether
+    /// that may occur.
     #[doc(hidden)]
     pub fn add_other_bugs(&mut self, mut entries: Vec<KnownFailure>) {
-        entries.retain(|entry| !entry.signatures.iter().any(|known| self.expect.overlaps(known)));
+        let overlaps =
+            |entry: &KnownFailure| entry.signatures.iter().any(|known| self.expect.overlaps(known));
+        match self.expect.wording.as_ref().map(wording_filter) {
+            None => entries.retain(|entry| !overlaps(entry)),
+            Some(own_bug) => {
+                for entry in entries.iter_mut().filter(|entry| overlaps(entry)) {
+                    entry.absent.push(own_bug.clone());
+                }
+            }
+        }
         self.add_known_failures(entries);
+    }
+
+    /// Makes the `violations` that [`expect`](Self::expect) is not about known failures. Returns `true`
+    /// if the scenario didn't list all of them yet.
+    #[doc(hidden)]
+    pub fn tolerate<'a>(&mut self, violations: impl IntoIterator<Item = &'a Violation>) -> bool {
+        const REASON: &str =
+            "The saved run also has this failure. It may be an effect of the same bug.";
+
+        let mut has_grown = false;
+        for violation in violations {
+            if violation.status.known_as().is_some()
+                || self.expect.is_about(&violation.signature, &violation.message)
+            {
+                continue;
+            }
+
+            let signatures = vec![violation.signature.same_failure()];
+            let events = Vec::from_iter(violation.wording().as_ref().map(wording_filter));
+            let mut listed = self.known_failures.iter().filter(|entry| entry.is_seen_with_bug());
+            if listed.any(|entry| entry.signatures == signatures && entry.events == events) {
+                continue;
+            }
+
+            let numbered = (2..).map(|number| format!("{OTHER_FAILURES}-{number}"));
+            let mut names = std::iter::once(OTHER_FAILURES.to_owned()).chain(numbered);
+            let is_free = |name: &String| self.known_failures.iter().all(|old| old.name != *name);
+            let name = names.find(is_free).expect("there are enough numbers");
+            let entry = KnownFailure { events, ..KnownFailure::new(&name, REASON, signatures) };
+            self.known_failures.push(entry);
+            has_grown = true;
+        }
+        has_grown
     }
 
     /// Returns `true` if a run may pass although it has tested no check.
@@ -113,6 +157,10 @@ impl Scenario {
     pub fn may_test_nothing(&self) -> bool {
         !self.expect.signatures.is_empty()
     }
+}
+
+fn wording_filter(wording: &Wording) -> Query {
+    Query::parse(&wording.to_filter()).expect("a wording has no quotes")
 }
 
 /// A function that completes a scenario for one seed. Unlike `[[draw]]` and `[[swarm]]` entries, it can

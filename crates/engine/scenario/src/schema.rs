@@ -147,7 +147,10 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
         /// The fewest faults and scripted operations that took place in a seed that failed. A seed
         /// with fewer doesn't count toward a fix.
         "actions": int(0, MAX_INT_OPTION),
-        /// The exemptions that applied in the seeds. A seed with another doesn't count.
+        /// The settings and faults of the case that the system didn't support during the measurement.
+        /// If it no longer supports another, no seed counts toward a fix.
+        "unsupported": list(text()),
+        /// Ignored. Only formats before 1.4 have this key.
         "exemptions": one_or_more(text()),
     };
     let origin = properties! {
@@ -167,7 +170,7 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
         "events": int(0, MAX_INT_OPTION),
     };
     let case_properties = properties! {
-        /// The version of the case format: "1.3".
+        /// The version of the case format: "1.4".
         "squall-case": matching("^1\\.[0-9]+$"),
         /// A one-sentence summary of the behavior that the case demonstrates.
         "title": text(),

@@ -70,7 +70,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use squall_scenario::{Fault, Limits, Plan, RecoveryBounds, Scenario, ScriptedFault};
 use squall_system::{Digest, Nanos};
-use squall_trace::{CheckId, Circumstance, Event, EventKind, FaultId, Signature, SystemContract};
+use squall_trace::{
+    CheckId, Circumstance, Event, EventKind, FaultId, Signature, SystemContract, Violation, Wording,
+};
 
 use crate::RunReport;
 use aim::Strike;
@@ -282,6 +284,7 @@ fn relaxed(plan: &Plan, signature: &Signature) -> Plan {
     let expect = &mut plan.scenario.expect;
     expect.signatures.retain(|pattern| !pattern.same_failure().matches(signature));
     expect.must_fail &= !expect.signatures.is_empty();
+    expect.wording.take_if(|_| expect.signatures.is_empty());
 
     let check = signature.check();
     if check != Some(CheckId::Recovery) {
@@ -475,6 +478,7 @@ impl Timing {
 struct Reproduction {
     candidate: ShrinkCandidate,
     signature: Signature,
+    wording: Option<Wording>,
     circumstances: Vec<Circumstance>,
     hash: u64,
     size: RunSize,
@@ -502,6 +506,7 @@ impl Reproduction {
         Reproduction {
             candidate,
             signature,
+            wording: found.and_then(Violation::wording),
             circumstances: found.map(|found| found.circumstances.clone()).unwrap_or_default(),
             hash: report.hash,
             size,
@@ -517,11 +522,17 @@ impl Reproduction {
             stretch,
         }
     }
+
+    /// Returns `true` if `violation` is the same failure as that of this run.
+    fn has_failure_of(&self, violation: &Violation) -> bool {
+        self.signature.same_failure().matches(&violation.signature)
+            && self.wording == violation.wording()
+    }
 }
 
-/// Returns the signature of a run's first new violation, if it has one.
-fn new_failure(report: &RunReport) -> Option<Signature> {
-    Some(report.verdict.new_violations().next()?.signature.clone())
+/// Returns the first new violation of a run, if it has one.
+fn new_failure(report: &RunReport) -> Option<&Violation> {
+    report.verdict.new_violations().next()
 }
 
 /// Returns `true` if the parser accepts `scenario`.
@@ -762,8 +773,9 @@ impl<'a> Search<'a> {
         let report = self.simulate(&plan, &mut |event| timing.observe(event));
 
         let found = new_failure(&report)?;
-        let is_same = self.best.signature.same_failure().matches(&found);
-        is_same.then(|| Reproduction::new(candidate, found, &plan, &report, timing))
+        let is_same = self.best.has_failure_of(found);
+        is_same
+            .then(|| Reproduction::new(candidate, found.signature.clone(), &plan, &report, timing))
     }
 
     /// Returns `true` if a candidate reproduces the failure, without making it the best run.
@@ -911,7 +923,8 @@ impl<'a> Search<'a> {
         }
 
         // Require a new failure, from a run that was neither cut off nor unfair.
-        let found = new_failure(&report)?;
+        let violation = new_failure(&report)?;
+        let found = violation.signature.clone();
         let limits = &plan.scenario.limits;
         let is_cut_off = report.events > limits.events_max || report.steps > limits.steps_max;
         if is_cut_off || could_stall_correct_system(&plan.scenario, &self.original, &found) {
@@ -927,7 +940,7 @@ impl<'a> Search<'a> {
 
         // Never adopt a different failure, but keep its first example, unless a short deadline may
         // have caused it.
-        if !self.best.signature.same_failure().matches(&found) {
+        if !self.best.has_failure_of(violation) {
             let is_new =
                 !self.other_failures.keys().any(|other| other.same_failure().matches(&found));
             let is_unconfirmed = patient.is_some() || self.short_wait.is_some() && has_timed_out;
@@ -958,11 +971,12 @@ impl<'a> Search<'a> {
         if skips_search || patient.is_some() {
             let ShrinkCandidate { scenario, seed } = &failure.candidate;
             let plan = crate::build_plan(patient.as_ref().unwrap_or(scenario), *seed);
-            let confirmed = new_failure(&self.simulate(&plan, &mut |_| {}))?;
-            if !failure.signature.same_failure().matches(&confirmed) {
+            let report = self.simulate(&plan, &mut |_| {});
+            let confirmed = new_failure(&report)?;
+            if !failure.has_failure_of(confirmed) {
                 return None;
             }
-            failure.signature = confirmed;
+            failure.signature = confirmed.signature.clone();
         }
         Some(failure)
     }

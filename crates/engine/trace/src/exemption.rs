@@ -8,7 +8,8 @@
 
 use squall_system::{NodeId, NodeSet};
 
-use crate::codec::{ErrorText, Name, NonEmptyNodes, fields};
+use crate::codec::{Annotation, ErrorText, Name, NonEmptyNodes, fields};
+use crate::signature::{Signature, SignaturePattern};
 
 /// Declares [`Exemption`] and the names of its counters.
 macro_rules! exemptions {
@@ -84,6 +85,9 @@ fields! {
         nodes: NodeSet = NonEmptyNodes,
         /// The behavior that was allowed.
         detail: Box<str> = ErrorText,
+        /// The signature of the violation that the run would have had without the rule, or a pattern
+        /// for the checks that were skipped. Absent if the rule only accounts for Squall's own faults.
+        excuses: Option<Box<str>> = Annotation,
     }
 }
 
@@ -95,6 +99,45 @@ impl AppliedExemption {
         nodes: impl IntoIterator<Item = NodeId>,
         detail: impl Into<Box<str>>,
     ) -> Self {
-        AppliedExemption { exemption, nodes: nodes.into_iter().collect(), detail: detail.into() }
+        AppliedExemption {
+            exemption,
+            nodes: nodes.into_iter().collect(),
+            detail: detail.into(),
+            excuses: exemption.skipped_checks().map(Box::from),
+        }
+    }
+
+    /// Records the `signature` of the violation that the exemption has prevented.
+    #[must_use]
+    pub fn excusing(self, signature: &Signature) -> Self {
+        AppliedExemption { excuses: Some(Box::from(&**signature)), ..self }
+    }
+
+    /// Returns `true` if the exemption may have prevented a violation that matches `failure`.
+    #[must_use]
+    pub fn may_hide(&self, failure: &SignaturePattern) -> bool {
+        let excused = self.excuses.as_deref().and_then(|text| text.parse().ok());
+        excused.is_some_and(|excused| failure.covers(&excused) || excused.covers(failure))
+    }
+}
+
+impl Exemption {
+    /// Returns `true` if the rule only applies because the system has declared so.
+    #[must_use]
+    pub fn is_declared(self) -> bool {
+        use Exemption::{DeclaredExit, DiskErrorExit, DiskErrorRestart, ResumedLeader};
+        matches!(self, DeclaredExit | DiskErrorExit | DiskErrorRestart | ResumedLeader)
+    }
+
+    /// Returns the pattern of the violations that the checks no longer look for once the rule applies.
+    fn skipped_checks(self) -> Option<&'static str> {
+        match self {
+            Exemption::StaleReads => Some("linearizable/*read*"),
+            Exemption::SlowStop => Some("liveness/no-exit"),
+            Exemption::ResumedLeader => Some("election-safety|election-quorum/*"),
+            Exemption::NewId => Some("term-monotonic|vote-persistence|log-persistence/*"),
+            Exemption::SelfManagedMembers => Some("member-agreement/*"),
+            _ => None,
+        }
     }
 }

@@ -1,26 +1,37 @@
 //! The header of a trace, which holds everything needed to replay the run.
+//!
+//! Many JSON tools read every number as a double, and so round the integers above 2^53. A run can't be
+//! repeated from rounded inputs, so the header has no such numbers. A large seed is a string, and any
+//! other large integer is an object such as `{"u64": "9223372036854775807"}`.
 
 use std::collections::BTreeMap;
 
 use schemars::JsonSchema;
-use serde::{Deserialize, Deserializer, Serialize};
-use serde_json::{Number, Value};
+use serde::{Deserialize, Serialize};
+use serde_json::{Value, json};
 use squall_system::Digest;
 
 use crate::hash::format_hash;
 use crate::json::{ClientText, FLAT, Line, NodeText, read};
 
 /// The trace format version that this build writes.
-pub const TRACE_VERSION: &str = "8.0";
+pub const TRACE_VERSION: &str = "9.0";
 
 /// Returns whether this build reads traces of a format `version`. A higher minor version only adds
 /// to the format, so the reader can keep what it doesn't know.
 ///
-/// Version 7 has the same lines, but its events name a fault after its position in the plan. They are
+/// Version 8 only differs in the large integers of its header, which are plain numbers. Version 7 has
+/// the same lines, but its events name a fault after its position in the plan. They are
 /// shown as they were recorded, because that run's filters and assertions also used those names.
 pub(crate) fn is_readable_version(version: &str) -> bool {
-    matches!(version.split_once('.'), Some(("7" | "8", _)))
+    matches!(version.split_once('.'), Some(("7" | "8" | "9", _)))
 }
+
+/// The largest integer that every JSON tool preserves.
+const MAX_EXACT_INTEGER: u64 = (1 << 53) - 1;
+
+/// The key of the object that stands for a larger integer.
+const LARGE_INTEGER_KEY: &str = "u64";
 
 /// Identifies the binary that wrote a trace.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
@@ -108,9 +119,9 @@ struct Inputs {
     name: String,
     /// The scenario, with any command-line overrides applied.
     scenario: Value,
-    /// The seed from which all random choices are derived.
-    #[serde(deserialize_with = "possibly_rounded")]
-    seed: u64,
+    /// The seed from which all random choices are derived. From 2^53 on, it is a string.
+    #[schemars(extend("type" = ["integer", "string"]))]
+    seed: Value,
     /// The fault schedule and the randomly chosen parameters of this run.
     plan: Plan,
     /// The scenario keys that were overridden on the command line, as [key, value] pairs.
@@ -120,10 +131,46 @@ struct Inputs {
     injected_bug: Option<String>,
 }
 
-/// Decodes a seed that a JSON tool may have turned into a float, such as `1.8446744073709552e+19`.
-fn possibly_rounded<'de, D: Deserializer<'de>>(from: D) -> Result<u64, D::Error> {
-    let number = Number::deserialize(from)?;
-    Ok(number.as_u64().unwrap_or_else(|| number.as_f64().unwrap_or_default() as u64))
+impl Inputs {
+    /// Returns the values that may contain large integers, apart from the seed.
+    fn values_mut(&mut self) -> impl Iterator<Item = &mut Value> {
+        let Plan { faults, knobs } = &mut self.plan;
+        faults.iter_mut().chain(knobs.values_mut()).chain([&mut self.scenario])
+    }
+}
+
+/// Replaces each large integer in `value` with an object that has its digits.
+fn wrap_large_integers(value: &mut Value) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(wrap_large_integers),
+        Value::Object(fields) => fields.values_mut().for_each(wrap_large_integers),
+        Value::Number(number) if number.as_u64() > Some(MAX_EXACT_INTEGER) => {
+            *value = json!({ LARGE_INTEGER_KEY: number.to_string() });
+        }
+        _ => {}
+    }
+}
+
+/// Reverses [`wrap_large_integers`].
+fn unwrap_large_integers(value: &mut Value) {
+    let digits = value.get(LARGE_INTEGER_KEY).and_then(Value::as_str);
+    let number = digits.and_then(|digits| digits.parse::<u64>().ok());
+    match (number, &mut *value) {
+        (Some(number), _) if number > MAX_EXACT_INTEGER => *value = number.into(),
+        (_, Value::Array(items)) => items.iter_mut().for_each(unwrap_large_integers),
+        (_, Value::Object(fields)) => fields.values_mut().for_each(unwrap_large_integers),
+        _ => {}
+    }
+}
+
+/// Reads an integer, which may be a string. In a trace before version 9, a JSON tool may have turned it
+/// into a float, such as `1.8446744073709552e+19`.
+fn read_integer(name: &str, value: &Value) -> Result<u64, String> {
+    let number = match value {
+        Value::String(digits) => digits.parse().ok(),
+        _ => value.as_u64().or(value.as_f64().map(|rounded| rounded as u64)),
+    };
+    number.ok_or_else(|| format!("field `{}`: expected a whole number", name.escape_debug()))
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -131,7 +178,7 @@ struct Plan {
     /// All planned faults, both scripted and random.
     faults: Vec<Value>,
     /// The parameters, such as fault rates, that were chosen at random for this seed.
-    knobs: BTreeMap<String, u64>,
+    knobs: BTreeMap<String, Value>,
 }
 
 #[derive(Serialize, Deserialize, JsonSchema)]
@@ -153,14 +200,21 @@ impl TraceHeader {
 
     /// Appends the header to `out` as JSON, without a trailing newline.
     pub fn write_json(&self, out: &mut String) {
+        let mut inputs = self.inputs();
+        let mut trial = self.trial.clone();
+        inputs.values_mut().chain(&mut trial).for_each(wrap_large_integers);
+        if self.seed > MAX_EXACT_INTEGER {
+            inputs.seed = self.seed.to_string().into();
+        }
+
         let nodes = (1..=self.nodes).map(NodeText).collect();
         let wire = HeaderWire {
             squall: "trace".to_owned(),
             v: TRACE_VERSION.to_owned(),
             run: self.run_id(),
-            inputs: self.inputs(),
+            inputs,
             build: self.build.clone(),
-            trial: self.trial.clone(),
+            trial,
             settings: self.settings.clone(),
             cluster: Cluster { nodes, clients: (1..=self.clients).map(ClientText).collect() },
         };
@@ -170,8 +224,9 @@ impl TraceHeader {
     fn inputs(&self) -> Inputs {
         let TraceHeader { name, scenario, seed, faults, knobs, overrides, injected_bug, .. } =
             self.clone();
-        let plan = Plan { faults, knobs: knobs.into_iter().collect() };
-        Inputs { name, scenario, seed, plan, overrides, injected_bug }
+        let knobs = knobs.into_iter().map(|(name, value)| (name, value.into())).collect();
+        let plan = Plan { faults, knobs };
+        Inputs { name, scenario, seed: seed.into(), plan, overrides, injected_bug }
     }
 
     /// Checks that the inputs are still those of the recorded run, before they are used to repeat it.
@@ -183,7 +238,7 @@ impl TraceHeader {
         let Some(recorded) = &self.stale_run_id else { return Ok(()) };
         Err(format!(
             "the header no longer has the inputs of its run: its input hash is {}, but its \
-             contents hash to {}. Tools such as jq round large seeds, so use the original trace",
+             contents hash to {}. Use the original trace",
             recorded.escape_debug(),
             self.run_id()
         ))
@@ -191,17 +246,26 @@ impl TraceHeader {
 
     /// Parses a header.
     pub(crate) fn parse(line: &Value) -> Result<TraceHeader, String> {
-        let HeaderWire { run, inputs, build, cluster, trial, settings, .. } = read(FLAT, line)?;
+        let HeaderWire { run, mut inputs, build, cluster, mut trial, settings, .. } =
+            read(FLAT, line)?;
+        inputs.values_mut().chain(&mut trial).for_each(unwrap_large_integers);
+
         let Inputs { name, scenario, seed, plan, overrides, injected_bug } = inputs;
+        let mut knobs = Vec::new();
+        for (name, value) in plan.knobs {
+            let value = read_integer(&name, &value)?;
+            knobs.push((name, value));
+        }
+
         let mut header = TraceHeader {
             name,
             scenario,
             injected_bug,
             nodes: cluster.nodes.len() as u64,
             clients: cluster.clients.len() as u64,
-            seed,
+            seed: read_integer("seed", &seed)?,
             faults: plan.faults,
-            knobs: plan.knobs.into_iter().collect(),
+            knobs,
             overrides,
             build,
             trial,

@@ -21,6 +21,8 @@
 //! | `t:1.2s..1.5s`, `t:>1s` | events in this time range |
 //! | `word`, `"some text"` | events whose [text form](crate::text::format_event_line) contains the text, ignoring case |
 //! | `"checksum*mismatch"` | the same, with any text in place of the `*` |
+//! | `"checksum\|corrupt"` | the same, with either text. A `\|` next to a space is plain text |
+//! | `"\"level\":\"error\""` | the same, with a double quote for each `\"` |
 //! | `wording:"entry*is lost"` | violations whose message has exactly this [constant text](Wording) |
 //!
 //! A system's log records have the kind `k:log`, and also match `node:`, `seq:`, `t:` and text. So do
@@ -93,18 +95,39 @@ enum Predicate {
     Entry(EntryKind),
     Number(Number, Range),
     Text(TextPattern),
-    Wording(String),
+    Wording(Wording),
 }
 
-/// Lowercase pieces of text that a line must contain in this order.
+/// The lowercase text that a line must contain.
 #[derive(Clone, Debug, PartialEq, Eq)]
-struct TextPattern(Vec<String>);
+struct TextPattern {
+    text: String,
+    /// For each alternative, the pieces that must occur in this order.
+    alternatives: Vec<Vec<String>>,
+}
 
 impl TextPattern {
-    /// Splits `text` at each `*`. The `.*` of a regular expression means the same.
-    fn new(text: &str) -> TextPattern {
-        let text = normalize(text).replace(".*", "*");
-        TextPattern(text.split('*').map(str::to_owned).collect())
+    /// Parses a search, which may have quotes. The `.*` of a regular expression means the same as `*`.
+    fn new(word: &str) -> TextPattern {
+        let unquoted = Vec::from_iter(word.split(ESCAPED_QUOTE).map(|part| part.replace('"', "")));
+        let text = normalize(&unquoted.join("\"")).replace(".*", "*");
+
+        // Many logs have bars between their columns, so a bar next to a space is plain text.
+        let is_text = |c: Option<char>| c.is_some_and(|c| c != ' ' && c != '|');
+        let mut alternatives = Vec::new();
+        let mut start = 0;
+        for (bar, _) in text.match_indices('|') {
+            if is_text(text[..bar].chars().next_back()) && is_text(text[bar + 1..].chars().next()) {
+                alternatives.push(Self::pieces(&text[start..bar]));
+                start = bar + 1;
+            }
+        }
+        alternatives.push(Self::pieces(&text[start..]));
+        TextPattern { text, alternatives }
+    }
+
+    fn pieces(text: &str) -> Vec<String> {
+        text.split('*').map(str::to_owned).collect()
     }
 
     fn is_in(&self, line: &str) -> bool {
@@ -112,8 +135,9 @@ impl TextPattern {
     }
 
     fn is_in_normalized(&self, line: &str) -> bool {
-        let mut pieces = self.0.iter();
-        pieces.try_fold(line, |rest, piece| Some(rest.split_once(piece)?.1)).is_some()
+        self.alternatives.iter().any(|pieces| {
+            pieces.iter().try_fold(line, |rest, piece| Some(rest.split_once(piece)?.1)).is_some()
+        })
     }
 }
 
@@ -199,6 +223,26 @@ impl Query {
         Ok(Query { text: text.to_owned(), terms })
     }
 
+    /// Makes each `|` in the filter's text plain text, instead of a separator of alternatives.
+    #[must_use]
+    pub fn without_alternatives(mut self) -> Query {
+        for term in &mut self.terms {
+            if let Predicate::Text(pattern) = &mut term.test {
+                pattern.alternatives = vec![TextPattern::pieces(&pattern.text)];
+            }
+        }
+        self
+    }
+
+    /// Returns the wording that the filter requires of a violation, if it has such a condition.
+    #[must_use]
+    pub fn wording(&self) -> Option<&Wording> {
+        self.terms.iter().find_map(|term| match &term.test {
+            Predicate::Wording(wording) if term.expected => Some(wording),
+            _ => None,
+        })
+    }
+
     /// Returns the source text of this filter.
     #[must_use]
     pub fn as_str(&self) -> &str {
@@ -271,7 +315,7 @@ impl Query {
 fn next_term(text: &str, start: usize) -> Result<(&str, usize), QueryError> {
     let mut quoted = false;
     for (offset, c) in text[start..].char_indices() {
-        if c == '"' {
+        if c == '"' && !text[start..start + offset].ends_with('\\') {
             quoted = !quoted;
         } else if c.is_whitespace() && !quoted {
             return Ok((&text[start..start + offset], start + offset));
@@ -291,7 +335,8 @@ fn check_quoting(word: &str) -> Result<(), String> {
         Some((key, value)) if KEYS.contains(&key) => value,
         _ => word,
     };
-    if value.starts_with(['\'', '`', '‘', '“', '„', '«', '»', '「']) || value.starts_with("\\\"")
+    if value.starts_with(['\'', '`', '‘', '“', '„', '«', '»', '「'])
+        || value.starts_with(ESCAPED_QUOTE)
     {
         return Err(format!(
             "invalid quotes in `{word}`: put text in plain double quotes, as in \"some text\""
@@ -303,6 +348,12 @@ fn check_quoting(word: &str) -> Result<(), String> {
         return Err(format!(
             "invalid `*` in `{word}`: it only stands for any text in a search, as in \
              \"checksum*mismatch\""
+        ));
+    }
+    if value != word && value.split('"').step_by(2).any(|text| text.contains('|')) {
+        return Err(format!(
+            "invalid `|` in `{word}`: it only separates alternatives in a search, as in \
+             \"checksum|corrupt\""
         ));
     }
     Ok(())
@@ -346,7 +397,7 @@ fn unknown_name_error(what: &str, word: &str, known: &[&str]) -> String {
 fn parse_predicate(word: &str) -> Result<Predicate, String> {
     let (key, value) = match word.split_once(':') {
         Some(condition) if !word.starts_with('"') => condition,
-        _ => return Ok(Predicate::Text(TextPattern::new(&word.replace('"', "")))),
+        _ => return Ok(Predicate::Text(TextPattern::new(word))),
     };
 
     let expected = |what: &str| format!("invalid condition `{word}`: expected {what}");
@@ -377,7 +428,7 @@ fn parse_predicate(word: &str) -> Result<Predicate, String> {
         "name" => MessageName::new(&value.replace('"', ""))
             .map(|_| Predicate::Name(value.replace('"', "")))
             .ok_or(expected("a name, as in `name:MsgAppend`")),
-        "wording" => Ok(Predicate::Wording(value.replace('"', ""))),
+        "wording" => Ok(Predicate::Wording(Wording::from_text(value))),
         "role" => parse_name("role", value).map(Predicate::Role),
         "entry" => parse_name("kind of entry", value).map(Predicate::Entry),
         "term" | "index" | "seq" => {
@@ -402,6 +453,9 @@ fn parse_predicate(word: &str) -> Result<Predicate, String> {
             + ". To search for text that contains a colon, put it in quotes"),
     }
 }
+
+/// The text that stands for a double quote within a search.
+const ESCAPED_QUOTE: &str = "\\\"";
 
 /// The pseudo event kind that selects log records in a filter, as in `k:log`.
 const LOG_KIND: &str = "log";
@@ -494,9 +548,9 @@ impl Predicate {
             ),
             Predicate::Number(number, range) => range.contains(number.of(event)),
             Predicate::Text(text) => text.is_in_normalized(candidate.normalized_line()),
-            Predicate::Wording(wanted) => kind
-                .violation()
-                .is_some_and(|found| Wording::of(&found.message).joined() == *wanted),
+            Predicate::Wording(wanted) => {
+                kind.violation().is_some_and(|found| Wording::of(&found.message) == *wanted)
+            }
         }
     }
 }

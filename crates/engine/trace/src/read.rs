@@ -30,6 +30,9 @@ use crate::unknown::UnknownLine;
 /// The maximum length of a line in a trace, in bytes.
 pub const MAX_LINE_BYTES: u64 = 16 * 1024 * 1024;
 
+/// The maximum length of the header, which lists every planned fault and may be that of a large case.
+const MAX_HEADER_BYTES: u64 = 128 << 20;
+
 /// The most text that [`TraceReader::read_all`] loads, in bytes. A small file can expand to far more.
 const MAX_LOADED_BYTES: usize = 512 << 20;
 
@@ -87,13 +90,14 @@ impl<R: BufRead> TraceReader<R> {
     /// Returns an error if the input is not a trace, has an unsupported version, or has an invalid
     /// header.
     pub fn new(input: R) -> Result<Self, TraceError> {
-        let mut lines = Lines { input, start: 0, count: 0 };
+        let mut lines = Lines { input, start: 0, count: 0, max_bytes: MAX_HEADER_BYTES };
         let first = lines.read().map_err(|error| match error.kind() {
-            io::ErrorKind::UnexpectedEof => error_at(1, TRUNCATED_HEADER),
+            io::ErrorKind::UnexpectedEof => TraceError::at(1, TRUNCATED_HEADER),
             _ => io_error(1, &error),
         })?;
 
         let header = parse_header(&first)?;
+        lines.max_bytes = MAX_LINE_BYTES;
         Ok(TraceReader {
             lines,
             header,
@@ -137,24 +141,48 @@ impl<R: BufRead> TraceReader<R> {
     /// Returns the first error in the remaining lines, or an error once they exceed 512 MiB. Truncation
     /// is not an error.
     pub fn read_all(&mut self) -> Result<LoadedTrace, TraceError> {
-        self.read_at_most(MAX_LOADED_BYTES)
+        self.read_selected(|_| true)
     }
 
-    fn read_at_most(&mut self, max_bytes: usize) -> Result<LoadedTrace, TraceError> {
+    /// Reads the rest of the trace, and keeps only the lines for which `is_wanted` returns `true`. The
+    /// others don't count toward the limit, so the trace may have any length.
+    ///
+    /// # Errors
+    ///
+    /// Fails like [`read_all`](Self::read_all).
+    pub fn read_selected(
+        &mut self,
+        is_wanted: impl FnMut(&TraceLine) -> bool,
+    ) -> Result<LoadedTrace, TraceError> {
+        self.read_at_most(MAX_LOADED_BYTES, is_wanted)
+    }
+
+    fn read_at_most(
+        &mut self,
+        max_bytes: usize,
+        mut is_wanted: impl FnMut(&TraceLine) -> bool,
+    ) -> Result<LoadedTrace, TraceError> {
         let mut bytes = 0;
         let mut events = Vec::new();
         let mut logs = Vec::new();
         let mut unknown = Vec::new();
         for line in &mut *self {
             let line = line?;
+            if !is_wanted(&line) {
+                continue;
+            }
+
             bytes += line.text.len();
             if bytes > max_bytes {
                 let message = format!(
-                    "the trace is too large to load: the limit is {} MiB after decompression; shrink \
-                     the run, or read the trace with `squall inspect FILE FILTER`",
+                    "the trace is too large to load: the limit is {} MiB after decompression; read \
+                     a part of it with `squall inspect FILE FILTER`",
                     max_bytes >> 20
                 );
-                return Err(error_at(line.number, message));
+                return Err(TraceError {
+                    is_too_large: true,
+                    ..TraceError::at(line.number, message)
+                });
             }
 
             events.extend(line.event);
@@ -176,7 +204,7 @@ impl<R: BufRead> TraceReader<R> {
         };
         let number = self.lines.start;
         if self.footer.is_some() {
-            return Err(error_at(number, "unexpected data after the footer"));
+            return Err(TraceError::at(number, "unexpected data after the footer"));
         }
 
         // A last line without a newline is truncated, unless it is complete JSON.
@@ -188,13 +216,13 @@ impl<R: BufRead> TraceReader<R> {
         bytes.truncate(bytes.trim_ascii_end().len());
         let text = String::from_utf8(bytes).map_err(|error| TraceError {
             column: Some(error.utf8_error().valid_up_to() as u64 + 1),
-            ..error_at(number, "invalid UTF-8")
+            ..TraceError::at(number, "invalid UTF-8")
         })?;
         let fields = serde_json::from_str(&text).map_err(|error| json_error(number, &error))?;
 
         let mut line = TraceLine { number, text, event: None, log: None, unknown: None };
         self.interpret(&Value::Object(fields), &mut line)
-            .map_err(|message| error_at(number, message))?;
+            .map_err(|message| TraceError::at(number, message))?;
         Ok(Some(line))
     }
 
@@ -306,6 +334,8 @@ struct Lines<R> {
     start: u64,
     /// The number of complete lines so far.
     count: u64,
+    /// The maximum length of the next object.
+    max_bytes: u64,
 }
 
 impl<R: BufRead> Lines<R> {
@@ -339,9 +369,9 @@ impl<R: BufRead> Lines<R> {
 
     /// Appends one line to `bytes`, including its newline, and returns its length.
     fn append_line(&mut self, bytes: &mut Vec<u8>) -> io::Result<usize> {
-        let length = self.input.by_ref().take(MAX_LINE_BYTES + 1).read_until(b'\n', bytes)?;
-        if bytes.len() as u64 > MAX_LINE_BYTES {
-            let text = format!("the line is longer than {} MiB", MAX_LINE_BYTES >> 20);
+        let length = self.input.by_ref().take(self.max_bytes + 1).read_until(b'\n', bytes)?;
+        if bytes.len() as u64 > self.max_bytes {
+            let text = format!("the line is longer than {} MiB", self.max_bytes >> 20);
             return Err(io::Error::new(io::ErrorKind::InvalidData, text));
         }
         self.count += u64::from(length > 0 && bytes.ends_with(b"\n"));
@@ -358,6 +388,8 @@ pub struct TraceError {
     pub column: Option<u64>,
     /// A description of the error.
     pub message: String,
+    /// Whether the trace is valid so far, but too large to load as a whole.
+    pub is_too_large: bool,
 }
 
 impl fmt::Display for TraceError {
@@ -371,12 +403,16 @@ impl fmt::Display for TraceError {
 
 impl std::error::Error for TraceError {}
 
-fn error_at(line: u64, message: impl Into<String>) -> TraceError {
-    TraceError { line, column: None, message: message.into() }
+impl TraceError {
+    /// Creates an error about a whole `line`.
+    #[must_use]
+    pub fn at(line: u64, message: impl Into<String>) -> TraceError {
+        TraceError { line, column: None, message: message.into(), is_too_large: false }
+    }
 }
 
 fn io_error(line: u64, error: &io::Error) -> TraceError {
-    error_at(line, format!("cannot read the trace: {error}"))
+    TraceError::at(line, format!("cannot read the trace: {error}"))
 }
 
 /// Converts an error in the JSON object that begins on `line`.
@@ -387,6 +423,7 @@ fn json_error(line: u64, error: &serde_json::Error) -> TraceError {
         line: line + (error.line() as u64).saturating_sub(1),
         column: Some(error.column() as u64),
         message: format!("expected a JSON object: {message}"),
+        is_too_large: false,
     }
 }
 
@@ -398,37 +435,42 @@ fn parse_header(bytes: &[u8]) -> Result<TraceHeader, TraceError> {
         "the file is compressed with gzip, but only zstd is supported; decompress it first";
 
     let text = match std::str::from_utf8(strip_bom(bytes)) {
-        Ok("") => return Err(error_at(1, "expected a trace, but the file is empty")),
+        Ok("") => return Err(TraceError::at(1, "expected a trace, but the file is empty")),
         Ok(text) if !text.contains('\0') => text,
-        _ if bytes.starts_with(&[0x1f, 0x8b]) => return Err(error_at(1, GZIP)),
+        _ if bytes.starts_with(&[0x1f, 0x8b]) => return Err(TraceError::at(1, GZIP)),
         _ if bytes.starts_with(&[0xff, 0xfe]) || bytes.starts_with(&[0xfe, 0xff]) => {
-            return Err(error_at(1, "the file is UTF-16 text; save it as UTF-8"));
+            return Err(TraceError::at(1, "the file is UTF-16 text; save it as UTF-8"));
         }
-        _ => return Err(error_at(1, "this is a binary file, not a trace")),
+        _ => return Err(TraceError::at(1, "this is a binary file, not a trace")),
     };
 
     let fields: Map<String, Value> = serde_json::from_str(text.trim_end()).map_err(|error| {
         if !text.starts_with("{\"squall\":\"trace\"") {
-            return error_at(1, NOT_A_TRACE);
+            return TraceError::at(1, NOT_A_TRACE);
         }
-        if text.ends_with('\n') { json_error(1, &error) } else { error_at(1, TRUNCATED_HEADER) }
+        if text.ends_with('\n') {
+            json_error(1, &error)
+        } else {
+            TraceError::at(1, TRUNCATED_HEADER)
+        }
     })?;
     if fields.get("squall").and_then(Value::as_str) != Some("trace") {
-        return Err(error_at(1, NOT_A_TRACE));
+        return Err(TraceError::at(1, NOT_A_TRACE));
     }
 
     let line = &Value::Object(fields);
-    let version: String = crate::json::read("v", line).map_err(|message| error_at(1, message))?;
+    let version: String =
+        crate::json::read("v", line).map_err(|message| TraceError::at(1, message))?;
     if !is_readable_version(&version) {
         let message = format!(
             "unsupported trace version {}; this build writes version {TRACE_VERSION}. Open the \
              trace with the release of Squall that wrote it, or with a later one",
             version.escape_debug()
         );
-        return Err(error_at(1, message));
+        return Err(TraceError::at(1, message));
     }
 
-    TraceHeader::parse(line).map_err(|message| error_at(1, message))
+    TraceHeader::parse(line).map_err(|message| TraceError::at(1, message))
 }
 
 /// Opens a trace, detecting zstd compression from its magic number.
@@ -565,7 +607,7 @@ mod tests {
         let lines = open_trace(&bytes[..]).unwrap().map(|line| line.unwrap().text.len());
         let size: usize = lines.sum();
 
-        let load = |max_bytes| open_trace(&bytes[..]).unwrap().read_at_most(max_bytes);
+        let load = |max_bytes| open_trace(&bytes[..]).unwrap().read_at_most(max_bytes, |_| true);
         assert_eq!(load(size).unwrap().events.len(), 9);
         assert!(load(size - 1).unwrap_err().message.contains("too large to load"));
     }
@@ -583,7 +625,7 @@ mod tests {
         assert_eq!(recording.footer, Some(footer(&events)));
         let text = String::from_utf8(bytes).expect("traces are UTF-8");
         assert_eq!(text.lines().count(), 1 + 2500 + 2 + 1);
-        assert!(text.starts_with(r#"{"squall":"trace","v":"8.0","run":""#));
+        assert!(text.starts_with(r#"{"squall":"trace","v":"9.0","run":""#));
     }
 
     #[test]
@@ -746,19 +788,19 @@ mod tests {
         let mut text = String::new();
         header.write_json(&mut text);
         for rounded in ["1152921504606847000", "1.152921504606847e+18"] {
-            let trace = load(&change(text.as_bytes(), &header.seed.to_string(), rounded));
+            let trace = load(&change(text.as_bytes(), &format!("\"{}\"", header.seed), rounded));
             let message = trace.header.verify().expect_err("the seed has changed");
-            assert!(message.contains("round large seeds"), "{message}");
+            assert!(message.contains("the original trace"), "{message}");
         }
     }
 
     #[test]
     fn non_trace_files_get_specific_errors() {
         let bytes = written(&ticks(1));
-        let other = change(&bytes, r#""v":"8.0""#, r#""v":"2.0""#);
+        let other = change(&bytes, r#""v":"9.0""#, r#""v":"2.0""#);
         assert_eq!(
             single_error(&other),
-            "line 1: unsupported trace version 2.0; this build writes version 8.0. Open the trace \
+            "line 1: unsupported trace version 2.0; this build writes version 9.0. Open the trace \
              with the release of Squall that wrote it, or with a later one"
         );
         let cases: [(&[u8], &str); 8] = [
@@ -791,7 +833,7 @@ mod tests {
         let error = open_trace(Endless).err().expect("an endless line must be rejected");
         assert_eq!(
             error.to_string(),
-            "line 1: cannot read the trace: the line is longer than 16 MiB"
+            "line 1: cannot read the trace: the line is longer than 128 MiB"
         );
     }
 
@@ -829,5 +871,42 @@ mod tests {
                 drain(reader);
             }
         }
+    }
+
+    #[test]
+    fn lines_that_are_not_kept_do_not_count_toward_the_limit() {
+        let bytes = written(&ticks(100));
+        let is_last =
+            |line: &super::TraceLine| line.event.as_ref().is_some_and(|tick| tick.seq == 99);
+        let trace = open_trace(&bytes[..]).unwrap().read_at_most(200, is_last).unwrap();
+        assert_eq!((trace.events.len(), trace.footer.unwrap().events), (1, 100));
+    }
+
+    #[test]
+    fn header_survives_a_tool_that_reads_numbers_as_doubles() {
+        fn round(value: &mut Value) {
+            match value {
+                Value::Array(items) => items.iter_mut().for_each(round),
+                Value::Object(fields) => fields.values_mut().for_each(round),
+                Value::Number(number) => *value = json!(number.as_f64().unwrap() as u64),
+                _ => {}
+            }
+        }
+
+        let large = (1_u64 << 53) + 1;
+        let header = TraceHeader {
+            scenario: json!({ "limit": [large, large - 2], "text": { "u64": "7" } }),
+            faults: vec![json!({ "count": large })],
+            knobs: vec![("every".into(), large)],
+            trial: Some(json!({ "epoch": large })),
+            seed: large,
+            ..header()
+        };
+        let mut text = String::new();
+        header.write_json(&mut text);
+
+        let mut line = serde_json::from_str(&text).unwrap();
+        round(&mut line);
+        assert_eq!(TraceHeader::parse(&line), Ok(header));
     }
 }

@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::check_id::{CheckCategory, CheckId};
 
-pub use wording::Wording;
+pub use wording::{Wording, abridge};
 
 /// The name of a failure, such as `linearizable/stale-read`. It dereferences to that text.
 ///
@@ -64,6 +64,17 @@ impl Signature {
         Signature(format!("{check}/{kind}"))
     }
 
+    /// Creates the signature of a violation of the `sut` check, such as `sut/halt#bad-page`. The
+    /// `location` may be empty.
+    #[must_use]
+    pub fn of_sut(kind: &str, location: &str) -> Signature {
+        let mut signature = Signature::new(CheckId::Sut.name(), kind);
+        if !location.is_empty() {
+            signature.push_location(location);
+        }
+        signature
+    }
+
     /// Appends a location.
     pub(crate) fn push_location(&mut self, location: &str) {
         self.0.push('#');
@@ -98,7 +109,8 @@ impl Signature {
     /// signature and only differ in that text.
     ///
     /// That is so if the message quotes the system under test, or a scenario's assertion that has no
-    /// name. Any other message is Squall's own account of one kind of violation.
+    /// name. Any other message is Squall's own account of one kind of violation. A
+    /// [hint](crate::Violation::add_hint) is not part of the wording.
     #[must_use]
     pub fn wording(&self, message: &str) -> Option<Wording> {
         let has_location = self.0.contains('#');
@@ -108,6 +120,9 @@ impl Signature {
             CheckId::Assertion => !has_location,
             _ => false,
         };
+
+        let hinted = message.strip_prefix('[').and_then(|rest| rest.split_once("] "));
+        let message = hinted.map_or(message, |(_hint, message)| message);
         is_quotation.then(|| Wording::of(message))
     }
 
@@ -215,8 +230,7 @@ impl SignaturePattern {
     /// does, is more than a symptom. The table in `convergence/diverged#users` is no such message.
     #[must_use]
     pub fn has_symptom(&self) -> bool {
-        let location = self.0.split_once('#').map_or("", |(_, location)| location);
-        let has_message = location.contains(|c| c != '*');
+        let has_message = self.location().is_some_and(|location| location.contains(|c| c != '*'));
         let mut categories = self.checks().map(CheckId::category);
         categories.any(|category| category.is_wrong_data() || category.is_symptom() && !has_message)
     }
@@ -225,6 +239,12 @@ impl SignaturePattern {
     #[must_use]
     pub fn names_table(&self) -> bool {
         self.0.strip_prefix("convergence/diverged#").is_some_and(|table| !table.contains('*'))
+    }
+
+    /// Returns the part of the pattern after its `#`, if it has one.
+    #[must_use]
+    pub fn location(&self) -> Option<&str> {
+        self.0.split_once('#').map(|(_, location)| location)
     }
 
     fn check_names(&self) -> impl Iterator<Item = &str> {

@@ -20,7 +20,7 @@ use squall_system::diagnostics::format_truncated;
 const MAX_VALUE_BYTES: usize = 200;
 
 /// The length of the longest name of a table or a field in a signature.
-const MAX_NAME_BYTES: usize = 64;
+const MAX_NAME_CHARS: usize = 64;
 
 /// The text that stands for a row or a field that a replica lacks.
 pub const MISSING: &str = "missing";
@@ -38,7 +38,7 @@ pub fn rows(tables: Map<String, Value>) -> Result<Rows, InvalidTable> {
     let mut rows = Rows::new();
     for (table, mut contents) in tables {
         if table.is_empty() || name_for(&table) != table {
-            return Err(InvalidTable(format_truncated(table, 2 * MAX_NAME_BYTES)));
+            return Err(InvalidTable(format_truncated(table, 2 * MAX_NAME_CHARS)));
         }
 
         contents.sort_all_objects();
@@ -62,7 +62,7 @@ pub fn rows(tables: Map<String, Value>) -> Result<Rows, InvalidTable> {
 /// The error for a table whose name can't be part of a signature.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "the name of the table {0:?} must have 1 to {MAX_NAME_BYTES} letters, digits, `-`, `_` or `/`"
+    "the name of the table {0:?} must have 1 to {MAX_NAME_CHARS} letters, digits, `-`, `_` or `/`"
 )]
 pub struct InvalidTable(String);
 
@@ -91,8 +91,36 @@ fn shorten(value: Value) -> Value {
 
 /// Converts the name of a table or a field to the form that it has in a signature.
 fn name_for(text: &str) -> String {
-    let convert = |c: char| if c.is_ascii_alphanumeric() || "-_/".contains(c) { c } else { '-' };
-    text.chars().take(MAX_NAME_BYTES).map(convert).collect()
+    let is_kept = |c: char| match c.is_ascii() {
+        true => c.is_ascii_alphanumeric() || "-_/".contains(c),
+        false => !c.is_control() && !c.is_whitespace(),
+    };
+    text.chars().take(MAX_NAME_CHARS).map(|c| if is_kept(c) { c } else { '-' }).collect()
+}
+
+/// Returns the name that tells `field` from the others in its row that have the same [`name_for`].
+fn distinct_name_for(field: &str) -> String {
+    let name = name_for(field);
+    if name == field {
+        return name;
+    }
+    format!("{name}-{:08x}", Digest::new().add_bytes(field.as_bytes()).finish() >> 32)
+}
+
+/// Returns the name of every [`Difference`] that a state with these `tables` can show.
+#[must_use]
+pub fn names(tables: &Map<String, Value>) -> BTreeSet<String> {
+    let mut names = BTreeSet::new();
+    for (table, contents) in tables {
+        names.insert(table.clone());
+
+        let rows = contents.as_object().into_iter().flat_map(Map::values);
+        for field in BTreeSet::from_iter(rows.filter_map(Value::as_object).flat_map(Map::keys)) {
+            names.insert(format!("{table}.{}", name_for(field)));
+            names.insert(format!("{table}.{}", distinct_name_for(field)));
+        }
+    }
+    names
 }
 
 /// A value on which the holders of a row disagree.
@@ -128,13 +156,21 @@ pub fn compare<H: Copy>(key: &str, versions: &[(H, Option<&str>)]) -> Vec<Differ
     let mut found = vec![Difference { name: table.to_owned(), place: key.to_owned(), values }];
 
     // Compare each field.
-    for field in BTreeSet::from_iter(objects.iter().flat_map(|(_, object)| object.keys())) {
+    let fields = BTreeSet::from_iter(objects.iter().flat_map(|(_, object)| object.keys()));
+    for &field in &fields {
         let mut values: BTreeMap<String, Vec<H>> = BTreeMap::new();
         for (holder, object) in &objects {
             let text = object.get(field).map_or(MISSING.to_owned(), Value::to_string);
             values.entry(text).or_default().push(*holder);
         }
-        let name = format!("{table}.{}", name_for(field));
+        if values.len() == 1 {
+            continue;
+        }
+
+        let has_namesake =
+            fields.iter().any(|other| *other != field && name_for(other) == name_for(field));
+        let name = if has_namesake { distinct_name_for(field) } else { name_for(field) };
+        let name = format!("{table}.{name}");
         let place = format!("{key}.{}", format_truncated(field.escape_debug(), MAX_VALUE_BYTES));
         found.push(Difference { name, place, values });
     }
@@ -188,6 +224,19 @@ mod tests {
         ];
         for (states, expected) in cases {
             assert_eq!(differences(states), expected, "{states:?}");
+        }
+    }
+
+    #[test]
+    fn different_fields_never_share_a_name() {
+        let long = "x".repeat(MAX_NAME_CHARS);
+        for [one, other] in
+            [["角色", "邮箱"], ["a.b", "a-b"], ["a b", "a:b"], [&long, &format!("{long}y")]]
+        {
+            let state = |value| format!(r#"{{"t":{{"k":{{"{one}":{value},"{other}":{value}}}}}}}"#);
+            let found = BTreeSet::from_iter(differences(&[&state(1), &state(2)]));
+            assert_eq!(found.len(), 2, "{found:?}");
+            assert!(found.is_subset(&names(&serde_json::from_str(&state(1)).unwrap())));
         }
     }
 

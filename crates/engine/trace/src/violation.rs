@@ -8,7 +8,7 @@ use squall_history::{OpId, Operation, Outcome};
 use squall_system::{Nanos, NodeId};
 
 use crate::check_id::{CheckCategory, CheckId};
-use crate::signature::{Circumstance, Signature};
+use crate::signature::{Circumstance, Signature, Wording};
 
 /// The description of a check, as declared with [`check!`](crate::check!).
 #[derive(Clone, Copy, Debug)]
@@ -251,6 +251,21 @@ impl Violation {
     #[must_use]
     pub fn label(&self) -> String {
         self.signature.label(&self.circumstances)
+    }
+
+    /// Returns the constant text of the message, if that quotes the system under test. Together with the
+    /// signature, it identifies the failure.
+    #[must_use]
+    pub fn wording(&self) -> Option<Wording> {
+        self.signature.wording(&self.message)
+    }
+
+    /// Puts a likely explanation before the message, without changing the failure's identity.
+    pub fn add_hint(&mut self, hint: &str) {
+        self.message = match self.wording() {
+            Some(_) => format!("[{}] {}", hint.replace("] ", "]"), self.message),
+            None => format!("{hint}. {}", self.message),
+        };
     }
 
     /// Returns the check that failed, or `None` if it is unknown.

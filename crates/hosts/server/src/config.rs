@@ -54,6 +54,8 @@ pub(crate) struct Config {
     pub(crate) used_paths: Option<Rc<RefCell<BTreeMap<String, bool>>>>,
     /// The IDs of the functions that the nodes have entered, if the run measures that.
     pub(crate) reached_functions: Option<Rc<RefCell<BTreeSet<u64>>>>,
+    /// The locations of signatures that the description and the states so far have declared.
+    pub(crate) declared_locations: Rc<RefCell<BTreeSet<String>>>,
     /// The record of what the programs do, if this is a trial.
     pub(crate) survey: Option<Survey>,
 }

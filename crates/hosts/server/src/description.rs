@@ -4,7 +4,7 @@ mod file;
 mod keys;
 mod reader;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use squall_scenario::Scenario;
@@ -207,6 +207,15 @@ pub(crate) struct Subject {
 }
 
 impl Description {
+    /// Returns the names under which the forbidden lines and the test programs fail as assertions.
+    pub(crate) fn assertion_names(&self) -> BTreeSet<String> {
+        let mut names =
+            BTreeSet::from_iter(self.log.forbidden.iter().map(|(name, _)| name.clone()));
+        names.extend(self.actions.workload.as_ref().map(|_| "workload".to_owned()));
+        names.extend(self.actions.check.as_ref().map(|_| "check".to_owned()));
+        names
+    }
+
     /// Returns the length of the largest value that the built-in scenarios write.
     pub(crate) fn large_value_bytes(&self) -> u32 {
         self.max_value_bytes.unwrap_or(u32::MAX).min(LARGE_VALUE_BYTES)

@@ -124,7 +124,7 @@ impl Observations {
 
         let Some(text) = text else { return };
         match &mut report.verdict {
-            Verdict::Fail(found) => found[0].message = format!("{text}. {}", found[0].message),
+            Verdict::Fail(found) => found[0].add_hint(&text),
             Verdict::Inconclusive(why) => why.reason = format!("{text}. {}", why.reason),
             Verdict::Pass => {}
         }

@@ -3,8 +3,10 @@
 use std::process::ExitStatus;
 
 use squall_system::diagnostics::format_truncated;
+use squall_trace::{Wording, abridge};
 
-const MAX_MESSAGE_BYTES: usize = 1024;
+const MAX_PLACE_BYTES: usize = 1024;
+const MAX_MESSAGE_LETTERS: usize = 1024;
 
 /// The cause of a process's abnormal exit.
 #[derive(Debug, PartialEq, Eq)]
@@ -28,8 +30,8 @@ impl Crash {
             Some(message) => format!("the process ended with {status}: {}", stable(message)),
             None => format!("the process ended with {status}"),
         };
-        let place = format_truncated(short_path(&place), MAX_MESSAGE_BYTES);
-        Crash { place, message: format_truncated(message, MAX_MESSAGE_BYTES) }
+        let place = format_truncated(short_path(&place), MAX_PLACE_BYTES);
+        Crash { place, message: abridge(&message, MAX_MESSAGE_LETTERS) }
     }
 }
 
@@ -73,8 +75,20 @@ fn short_path(path: &str) -> &str {
 
 /// Removes memory addresses from `message`, because they differ between runs.
 fn stable(message: &str) -> String {
-    let words = message.split_whitespace().filter(|word| !word.contains("0x"));
-    words.collect::<Vec<_>>().join(" ")
+    let mut words = Vec::new();
+    for word in message.split_whitespace() {
+        if !word.contains("0x") {
+            words.push(word.to_owned());
+            continue;
+        }
+
+        // An address may be joined to text that tells this crash from another, as in `{lost,0x7f}`.
+        let text = Wording::of(word);
+        if text.as_str().contains(char::is_alphabetic) {
+            words.push(text.to_string());
+        }
+    }
+    words.join(" ")
 }
 
 #[cfg(test)]
@@ -94,11 +108,23 @@ mod tests {
             (go, "v3@v3.7.0/log.go:324", ": panic: tocommit(7) is out of range"),
             (rust, "src/main.rs:1", ": no key"),
             (python, "x.py:9", ": KeyError: 'k'"),
+            ("bad entry {state:lost,next:0x7f}", "", ": bad entry state:lost,next"),
             ("", "", ""),
         ] {
             let message = format!("the process ended with exit status: 2{suffix}");
             let crash = Crash::new(ExitStatus::from_raw(2 << 8), stderr);
             assert_eq!(crash, Crash { place: place.to_owned(), message });
         }
+    }
+
+    #[test]
+    fn long_messages_that_differ_in_any_word_keep_different_wordings() {
+        let wording = |changed: usize| {
+            let words = (0..1000).map(|position| if position == changed { "lost" } else { "kept" });
+            let stderr = Vec::from_iter(words).join(" ");
+            Wording::of(&Crash::new(ExitStatus::from_raw(2 << 8), &stderr).message)
+        };
+        let wordings = std::collections::BTreeSet::from([0, 400, 600, 999, 1000].map(wording));
+        assert_eq!(wordings.len(), 5);
     }
 }

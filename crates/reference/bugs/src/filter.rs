@@ -94,13 +94,13 @@ impl EffectFilter for InjectionPoint {
 
 /// The node's configuration and the bug to inject.
 #[derive(Clone)]
-pub(crate) struct BuggyConfig {
+pub struct BuggyConfig {
     pub(crate) node: Config,
     pub(crate) injection: InjectionPoint,
 }
 
 /// The built-in node, wrapped in a filter.
-pub(crate) struct BuggyNode {
+pub struct BuggyNode {
     node: RaftNode,
     filter: Box<dyn EffectFilter>,
 }

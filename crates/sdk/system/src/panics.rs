@@ -78,6 +78,12 @@ pub fn catch_panic<T>(call: impl FnOnce() -> T) -> Result<T, Panic> {
     result.map_err(|payload| first.unwrap_or_else(|| Panic::from_payload(payload)))
 }
 
+/// Returns `true` if this thread is within a call of [`catch_panic`].
+#[must_use]
+pub fn is_in_system_under_test() -> bool {
+    GUARDED.get()
+}
+
 /// Registers a `counter` that this thread increments whenever it enters or leaves an outermost
 /// [`catch_panic`] call.
 ///

@@ -6,11 +6,11 @@
 class QueryError extends Error {}
 
 /** Splits a filter into its conditions, at the whitespace outside quotes. */
-const splitQuery = (text) => text.match(/(?:"[^"]*"|[^\s"])+/g) ?? [];
+const splitQuery = (text) => text.match(/(?:\\"|"(?:\\"|[^"])*"|[^\s"])+/g) ?? [];
 
 /** Compiles a filter to a predicate on event positions. Throws a `QueryError` if the filter is invalid. */
 function parseQuery(run, text) {
-  if ((text.match(/"/g) ?? []).length % 2) throw new QueryError('unterminated quote');
+  if ((text.match(/(?<!\\)"/g) ?? []).length % 2) throw new QueryError('unterminated quote');
   const tests = splitQuery(text).map((word) => {
     const isNegated = word.length > 1 && word.startsWith('-');
     const term = isNegated ? word.slice(1) : word;
@@ -29,6 +29,9 @@ function checkQuoting(word) {
   }
   if (key && word.replace(/"[^"]*"/g, '').includes('*')) {
     throw new QueryError(`invalid \`*\` in \`${word}\`: it only stands for any text in a search, as in "checksum*mismatch"`);
+  }
+  if (key && word.replace(/"[^"]*"/g, '').includes('|')) {
+    throw new QueryError(`invalid \`|\` in \`${word}\`: it only separates alternatives in a search, as in "checksum|corrupt"`);
   }
 }
 
@@ -55,8 +58,9 @@ const QUERY_KEYS = [...Object.keys(ID_TERMS), 'k', 'type', 'name', 'role', 'entr
 function parseTerm(run, word) {
   const colon = word.startsWith('"') ? -1 : word.indexOf(':');
   if (colon < 0) {
-    const pieces = normalizeText(word.replaceAll('"', '')).split(/\.?\*/);
-    return (pos) => run.linesOf(pos).some((line) => containsInOrder(line, pieces));
+    const text = normalizeText(word.replace(/\\(")|"/g, '$1'));
+    const alternatives = text.split(/(?<=[^ |])\|(?=[^ |])/).map((alternative) => alternative.split(/\.?\*/));
+    return (pos) => run.linesOf(pos).some((line) => alternatives.some((pieces) => containsInOrder(line, pieces)));
   }
   const [key, value] = [word.slice(0, colon), word.slice(colon + 1)];
   const event = (test) => (pos) => test(run.events[pos]);

@@ -1,5 +1,6 @@
 //! Runs a simulation as a `cargo test` test, and turns a failure into a panic message.
 
+mod orphans;
 mod saved_cases;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -16,7 +17,7 @@ use squall_trace::{Question, Tally, TestVerdict};
 pub use self::saved_cases::test_corpus;
 use crate::internal::guard::{self, Budget};
 use crate::internal::recording::{self, NOTATION, Recording, TRACE_FILE};
-use crate::internal::verification::CaseResult;
+use crate::internal::verification::{CaseResult, Outcome};
 use crate::scenario::ScenarioSource;
 
 use crate::internal::{logging, seed};
@@ -51,7 +52,8 @@ impl Simulation {
     /// A new violation is also saved as a case, in a subdirectory of `tests/regressions` that is named
     /// after the test. Commit that file. The test then verifies it before it runs its own seeds, with as
     /// many others as it takes to notice the bug again. Nothing is saved if `CI` is set or a bug is
-    /// injected. If you rename the test, rename the directory too.
+    /// injected. If you rename the test, rename the directory too; the tests name a directory that
+    /// belongs to none of them.
     ///
     /// If the scenario is itself a case file, it chooses its seeds, whatever seeds are requested. Every
     /// case is verified as by `squall corpus verify`.
@@ -153,44 +155,42 @@ impl Simulation {
 
         let run = self.plan(&case.scenario, case.seed);
         let budget = Budget::new(&run, Some(selection.max_events));
-        let result =
-            CaseResult::new(case, saved.report.clone()).verify(case, &run, budget, &|origin| {
+        let result = CaseResult::new(case, &run, saved.report.clone()).verify(
+            case,
+            &run,
+            budget,
+            &|origin| {
                 let source = ScenarioSource::from(origin.scenario.as_str());
                 let loaded = source.load_with_overrides(&self.sut, &origin.overrides);
                 loaded.map(|(scenario, _)| scenario).map_err(|error| error.to_string())
-            });
+            },
+        );
 
         let verdict = result.verdict();
         let mut text = format!("{name}: {}\n", verdict.word());
         for unmet in case.unmet_requirements(&saved.report.evidence()) {
             text += &format!("{name} {unmet}, which did not occur in seed {}\n", case.seed);
         }
-        text.extend(result.answer.iter().chain(&result.notes).map(|note| format!("  {note}\n")));
+        text.extend(result.headline.iter().chain(&result.notes).map(|note| format!("  {note}\n")));
         if verdict == TestVerdict::Pass {
             eprint!("{}", printable(&text));
             return Ok(());
         }
 
         // Explain the run that has failed or was inconclusive, or else name the next step.
-        let has_too_few_seeds = result.has_too_few_seeds;
-        let needs_more_seeds = has_too_few_seeds && !result.is_disarmed;
         let sweep = result.sweep_command(self.sut.command().unwrap_or("squall"));
         let report = result
             .failed
             .map_or(saved, |failed| SimulationReport::from_parts(failed.run, failed.report));
-        if needs_more_seeds {
+        if result.outcome == Outcome::TooFewSeeds {
             text += &format!("  to run more seeds, set {MAX_EVENTS_VARIABLE}");
         } else if is_as_declared(&Tally::of(report.verdict())) {
             text.extend(sweep.map(|command| format!("  sweep      {command}")));
         } else {
             text += &self.failure_message(&report, &selection.command(None));
         }
-        Err(Box::new(CaseFailure {
-            message: text,
-            verdict,
-            has_too_few_seeds,
-            report: Some(report),
-        }))
+        let outcome = Some(result.outcome);
+        Err(Box::new(CaseFailure { message: text, outcome, report: Some(report) }))
     }
 
     fn failure_message(&self, report: &SimulationReport, reproduce: &str) -> String {
@@ -248,16 +248,15 @@ impl Simulation {
 /// The result of a case that has not passed.
 struct CaseFailure {
     message: String,
-    verdict: TestVerdict,
-    has_too_few_seeds: bool,
+    /// The outcome of the verification, unless the case couldn't run.
+    outcome: Option<Outcome>,
     /// The run that the verdict is based on, unless the case couldn't run.
     report: Option<SimulationReport>,
 }
 
 impl CaseFailure {
     fn invalid(message: String) -> Box<Self> {
-        let verdict = TestVerdict::Invalid;
-        Box::new(CaseFailure { message, verdict, has_too_few_seeds: false, report: None })
+        Box::new(CaseFailure { message, outcome: None, report: None })
     }
 }
 

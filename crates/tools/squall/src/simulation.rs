@@ -16,8 +16,9 @@ use crate::{Error, Scenario, SimulationReport, Sut};
 /// [`check`](Self::check) to panic on the first failure.
 ///
 /// The nodes run in the calling process. Their panics and invalid output become violations, but an
-/// infinite loop hangs the caller, and an abort or a stack overflow kills it. The command line
-/// contains these too, because it runs simulations in worker processes.
+/// infinite loop hangs the caller. An abort, a stack overflow or a call to `exit` ends the process, which
+/// then prints the seed and the first panic, and never has the status 0. The command line contains these
+/// too, because it runs simulations in worker processes.
 ///
 /// # Examples
 ///
@@ -45,6 +46,8 @@ impl Simulation {
     /// Creates a simulation. `scenario` can be a name, a path or a [`Scenario`]; see
     /// [`ScenarioSource`]. The scenario is not read until the simulation runs.
     pub fn new(sut: Sut, scenario: impl Into<ScenarioSource>) -> Self {
+        #[cfg(unix)]
+        let sut = sut.around_runs(crate::sudden_end::watch);
         let artifact_dir = RUNS_DIRECTORY.into();
         Simulation {
             sut,

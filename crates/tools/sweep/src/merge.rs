@@ -121,7 +121,10 @@ impl ScenarioTotals {
             for name in BTreeSet::from_iter(known) {
                 *self.by_known_failure.entry(name.to_owned()).or_default() += 1;
             }
-            self.signatures.extend(run.violations.iter().map(|violation| violation.sig.clone()));
+
+            // A known failure is another bug than the one that a scenario expects.
+            let others = run.violations.iter().filter(|found| found.status.known_as().is_none());
+            self.signatures.extend(others.map(|violation| violation.sig.clone()));
         }
 
         record.runs.retain(|run| {

@@ -142,6 +142,7 @@ fn failure(summary: &SweepSummary, group: &FailureGroup) -> Problem {
     let mut lines = group.commands(&summary.program);
     lines.extend(group.explain.clone());
     lines.extend_from_slice(&group.longer_deadline);
+    lines.extend_from_slice(&group.replacements);
 
     Problem {
         title: format!("{} in {runs} of {scenarios}{order}", group.label()),

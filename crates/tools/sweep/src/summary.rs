@@ -218,6 +218,10 @@ pub struct FailureGroup {
     /// For a stall, the lines that say how to repeat the run with a longer deadline.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub longer_deadline: Vec<String>,
+    /// The lines that give the replacement for a known failure which has only a part of this failure's
+    /// identity, and therefore doesn't match it.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub replacements: Vec<String>,
     /// The events that led to the violation, one per line, if it is the run's first.
     pub explanation: Vec<String>,
     /// The command line that repeats the run.

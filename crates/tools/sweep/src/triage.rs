@@ -13,10 +13,11 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
+use squall_scenario::KnownFailure;
 use squall_trace::text::shell_quote;
 use squall_trace::{CheckCategory, Circumstance, Signature, Status, Wording};
 
-use crate::manifest::SweepManifest;
+use crate::manifest::{ManifestScenario, SweepManifest};
 use crate::run_record::{RunId, RunRecord, ViolationRecord};
 use crate::summary::{FailureGroup, MAX_EXAMPLE_RUNS, MessageGroup, SweepSummary, groups_to_trace};
 use crate::text::{advise_longer_deadline, format_explain_command, format_reproduce_command};
@@ -72,7 +73,14 @@ impl<'a> Triage<'a> {
     }
 
     fn groups_with(&self, example: fn(&Tally) -> &Example) -> Vec<FailureGroup> {
-        let summarize = |tally| (group(self.manifest, tally, example(tally)), &tally.earlier);
+        let scenarios = self.manifest.scenarios.iter().flat_map(ManifestScenario::parse);
+        let known = Vec::from_iter(scenarios.flat_map(|scenario| scenario.known_failures));
+
+        let summarize = |tally| {
+            let mut group = group(self.manifest, tally, example(tally));
+            group.replacements = group.replacements_for(&known);
+            (group, &tally.earlier)
+        };
         arrange(self.tallies.values().map(summarize).collect())
     }
 }
@@ -243,6 +251,7 @@ fn group(manifest: &SweepManifest, tally: &Tally, example: &Example) -> FailureG
             .filter(|_| manifest.tests_server()),
         explanation: violation.explanation.clone(),
         longer_deadline,
+        replacements: Vec::new(),
         reproduce,
         earliest,
         trace: None,
@@ -325,6 +334,32 @@ impl FailureGroup {
         lines
     }
 
+    /// Returns the lines that say how to correct the `known` failures that have only a part of the
+    /// identity of one of this group's failures.
+    fn replacements_for(&self, known: &[KnownFailure]) -> Vec<String> {
+        if self.status != Status::New {
+            return Vec::new();
+        }
+
+        let mut lines = Vec::new();
+        for (message, _) in self.distinct_failures() {
+            let Some(entry) =
+                known.iter().find(|entry| entry.is_incomplete_for(&self.sig, message))
+            else {
+                continue;
+            };
+            let name = &entry.name;
+            lines.push(format!(
+                "the known failure `{name}` is incomplete; if this is its bug, use:"
+            ));
+            lines.push(match self.sig.wording(message) {
+                Some(wording) => format!("  {}", events_line(&wording)),
+                None => format!("  signatures = [{}]", quote(&self.sig)),
+            });
+        }
+        lines
+    }
+
     /// Returns a name that differs from those of the known failures and of the earlier new ones.
     fn unused_name(&self, summary: &SweepSummary) -> String {
         let name = suggested_name(&self.sig);
@@ -388,15 +423,18 @@ fn entry(
         format!("reason = {}", quote(&reason)),
         format!("signatures = [{}]", quote(signature)),
     ];
-    if let Some(wording) = signature.wording(message) {
-        let filter = wording.to_filter();
-        let filter = if filter.contains('\'') { quote(&filter) } else { format!("'{filter}'") };
-        lines.push(format!("events = [{filter}]"));
-    }
+    lines.extend(signature.wording(message).as_ref().map(events_line));
     if let Some(circumstance) = circumstances.first() {
         lines.push(format!("circumstance = {}", quote(circumstance.name())));
     }
     lines
+}
+
+/// Returns the line of an entry that requires `wording`.
+fn events_line(wording: &Wording) -> String {
+    let filter = wording.to_filter();
+    let filter = if filter.contains('\'') { quote(&filter) } else { format!("'{filter}'") };
+    format!("events = [{filter}]")
 }
 
 /// Returns the words of the signature after its check, joined by hyphens.

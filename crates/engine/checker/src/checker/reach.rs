@@ -1,6 +1,6 @@
 //! The reach of the checks: which of them the system's events enable, and which a run has tested.
 
-use squall_trace::CheckId;
+use squall_trace::{CheckId, Signature};
 
 use super::Checker;
 use crate::invariants::{CHECKS, durability};
@@ -18,6 +18,27 @@ impl Checker {
                 kinds.filter(move |(_, inputs)| !self.violation_log.can_rely_on(**inputs));
             disabled.map(|((kind, _), _)| format!("{}/{kind}", check.name()))
         })
+    }
+
+    /// Returns the signatures that the checker can't report, for lack of events or because the system
+    /// has turned their rule off.
+    ///
+    /// Lost writes, diverged replicas and disputed members are never among them, because the steps at
+    /// the end of a run also find those without events.
+    #[must_use]
+    pub fn unreportable_signatures(&self) -> Vec<Signature> {
+        let mut signatures = Vec::from_iter(self.spec.disabled_rules());
+        for (check, _, inputs) in CHECKS {
+            if check.id == CheckId::Durability || check.id.awaited_by().is_some() {
+                continue;
+            }
+            for ((kind, _), inputs) in check.kinds.iter().zip(*inputs) {
+                if !self.violation_log.can_rely_on(*inputs) {
+                    signatures.push(Signature::new(check.name(), kind));
+                }
+            }
+        }
+        signatures
     }
 
     /// Returns the name of every check and whether it was tested. A check counts as tested if

@@ -47,15 +47,20 @@ impl Checker {
             self.violation_log.add(Violation::from(counterexample));
         }
         self.refusals.check(history, &mut self.violation_log);
-        self.violation_log.add_with_repetitions(self.tables.finish());
+        for violation in self.tables.finish() {
+            self.violation_log.add(violation);
+        }
 
-        let mut found = std::mem::take(&mut self.violation_log).into_sorted();
+        let (mut found, overflow) = std::mem::take(&mut self.violation_log).into_sorted();
         for violation in &mut found {
             self.formation.qualify(violation);
             self.refusals.quote(violation, history);
             self.add_server_context(violation);
         }
 
+        if overflow.is_some() {
+            return (found, overflow);
+        }
         if let Some(reason) = undecided {
             let reason = format!(
                 "{reason}; spread the clients over more `workload.keys`, or allow more states with \
@@ -84,12 +89,8 @@ impl Checker {
         let violations = &mut self.violation_log;
         self.durability.finish(history, &self.roster, &self.committed, &self.states, violations);
 
-        // Prefer the final reads as evidence to the reads after the power failure.
         if let Some(start) = self.final_reads {
-            if let Some(power_failure) = self.final_power_failure {
-                lost_writes::find(history, &(start..power_failure), violations);
-            }
-            lost_writes::find(history, &(start..u64::MAX), violations);
+            lost_writes::find(history, start, self.final_power_failure, violations);
         }
 
         exactly_once::find(history, violations);

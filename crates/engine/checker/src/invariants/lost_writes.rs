@@ -16,7 +16,7 @@ use std::collections::BTreeMap;
 use std::ops::Range;
 
 use squall_history::display::display_bytes;
-use squall_history::{History, Operation, Outcome};
+use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{Key, Op, Output, Value, ValueChange};
 use squall_trace::Violation;
 
@@ -27,12 +27,28 @@ type KeyOperations<'a> = Vec<&'a Operation>;
 
 /// Reports a violation for each key whose final value doesn't reflect its last acknowledged write.
 ///
-/// The last read that was invoked in the range of sequence numbers `reads` is the final one.
-pub(crate) fn find(history: &History, reads: &Range<u64>, violations: &mut ViolationLog) {
-    let keys = operations_by_key(history);
-    for violation in keys.values().filter_map(|operations| find_lost_write(operations, reads)) {
-        violations.add(violation);
+/// The final reads begin at the sequence number `start`, and are repeated after the `power_failure`.
+pub(crate) fn find(
+    history: &History,
+    start: u64,
+    power_failure: Option<u64>,
+    violations: &mut ViolationLog,
+) {
+    for operations in operations_by_key(history).values() {
+        // If a write is missing both times, the earlier read shows that the power failure didn't lose it.
+        let before = power_failure.and_then(|end| find_lost_write(operations, &(start..end)));
+        let mut after = find_lost_write(operations, &(start..u64::MAX));
+        after.take_if(|after| before.as_ref().map(lost_write_of) == Some(lost_write_of(after)));
+
+        for violation in before.into_iter().chain(after) {
+            violations.add(violation);
+        }
     }
+}
+
+/// Returns the write that a violation is about. It is cited just before the read that has missed it.
+fn lost_write_of(violation: &Violation) -> OpId {
+    violation.ops[violation.ops.len() - 2]
 }
 
 /// Returns the keys that [`find`] would report if the run ended now.
@@ -180,8 +196,8 @@ mod tests {
 
     fn check(operations: Vec<Operation>) -> Vec<Violation> {
         let mut violations = ViolationLog::default();
-        find(&History { initial: None, operations }, &(0..u64::MAX), &mut violations);
-        violations.into_sorted()
+        find(&History { initial: None, operations }, 0, None, &mut violations);
+        violations.into_sorted().0
     }
 
     #[test]
@@ -199,9 +215,7 @@ mod tests {
         let is_reported = |last_value| {
             let operations =
                 vec![put(1, "a", (0, 1)), read(2, None, (2, 3)), read(3, last_value, (5, 6))];
-            let mut violations = ViolationLog::default();
-            find(&History { initial: None, operations }, &(0..4), &mut violations);
-            !violations.into_sorted().is_empty()
+            !missing_keys(&History { initial: None, operations }, &(0..4)).is_empty()
         };
 
         assert!(is_reported(None));

@@ -1,7 +1,6 @@
 //! The parser for case files, which combine a few case-specific keys with a scenario.
 
 use squall_system::options::MAX_INT_OPTION;
-use squall_trace::Exemption;
 
 use super::draw::{draws, restrict_to_overrides};
 use super::migration::migrate_case;
@@ -12,6 +11,9 @@ use crate::diagnostic::{Diagnostic, Diagnostics};
 use crate::scenario::Scenario;
 use crate::syntax::reader::{Reader, Table};
 use crate::syntax::source::{Field, Node, Value};
+
+/// The maximum size of a case file, in bytes. It is enough for the most faults that a plan can have.
+pub const MAX_CASE_BYTES: usize = 64 << 20;
 
 /// The top-level keys that a case file has in addition to those of a scenario.
 pub(crate) const CASE_KEYS: &[&str] = &[
@@ -50,7 +52,7 @@ pub fn parse_case_bytes(
     bytes: &[u8],
     overrides: &[(String, String)],
 ) -> Result<Case, Diagnostics> {
-    parse_case(file_name, &decode_text(file_name, bytes)?, overrides)
+    parse_case(file_name, &decode_text(file_name, bytes, MAX_CASE_BYTES)?, overrides)
 }
 
 /// Parses a case from TOML or JSON text.
@@ -249,20 +251,18 @@ fn origin_override(reader: &mut Reader, node: &Node) -> Option<(String, String)>
 }
 
 fn failure_rate(reader: &mut Reader, node: &Node) -> Option<FailureRate> {
-    let table =
-        reader.table(node, "`failure-rate`", &["of", "failed", "seeds", "actions", "exemptions"]);
+    // Formats before 1.4 have `exemptions`, which says nothing about a seed.
+    let keys = ["of", "failed", "seeds", "actions", "unsupported", "exemptions"];
+    let table = reader.table(node, "`failure-rate`", &keys);
     let guards = GuardKind::ALL.map(|guard| (guard.name(), guard));
     let of = reader.optional(table, "of", |r, n| r.keyword(n, "guard", &guards));
     let seeds = reader.required(table, "seeds", |r, n| r.int(n, 1..=MAX_INT_OPTION))?;
     let failed = reader.required(table, "failed", |r, n| r.int(n, 0..=seeds))?;
     let actions = reader.optional(table, "actions", |r, n| r.int(n, 0..=MAX_INT_OPTION));
 
-    let names = Exemption::ALL.map(|exemption| (exemption.name(), exemption));
-    let exemptions = reader.optional(table, "exemptions", |reader, node| {
-        reader.list(node, |r, n| r.keyword(n, "exemption", &names))
-    });
-    let exemptions = exemptions.into_iter().flatten().collect();
-    Some(FailureRate { of, failed, seeds, actions: actions.unwrap_or(0), exemptions })
+    let unsupported = reader.optional(table, "unsupported", |r, n| r.list(n, Reader::nonempty));
+    let unsupported = unsupported.map(|names| names.into_iter().collect());
+    Some(FailureRate { of, failed, seeds, actions: actions.unwrap_or(0), unsupported })
 }
 
 fn recorded(reader: &mut Reader, node: &Node) -> Option<CaseRecording> {

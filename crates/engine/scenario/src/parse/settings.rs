@@ -8,6 +8,7 @@
 use squall_system::options::OptionValue as Plain;
 use squall_system::{ConfigOverrides, Contract, OptionValues, PortableSettings, ReadMode, Support};
 
+use super::case::MAX_CASE_BYTES;
 use super::{decode_text, finish, overrides, parse_tree};
 use crate::diagnostic::{Diagnostics, quoted, suggestion};
 use crate::faults::{TICK, Trigger};
@@ -85,7 +86,7 @@ pub fn check_settings(
     contract: &Contract,
     is_option_elsewhere: &dyn Fn(&str) -> bool,
 ) -> Result<(), Diagnostics> {
-    let text = &decode_text(file_name, bytes)?;
+    let text = &decode_text(file_name, bytes, MAX_CASE_BYTES)?;
     let mut root = parse_tree(file_name, text)?;
     // The parser has already reported flags that cannot be applied.
     overrides::apply_all(&mut Reader::new(), &mut root, overrides);

@@ -26,7 +26,11 @@ fn case_round_trips() {
         events: 7,
     };
     for (seed, signature) in [(3, "linearizable/stale-read"), (u64::MAX, "durability/*")] {
-        let expect = Expectation { must_fail: true, signatures: vec![signature.parse().unwrap()] };
+        let expect = Expectation {
+            must_fail: true,
+            signatures: vec![signature.parse().unwrap()],
+            wording: None,
+        };
         let run = (seed, scenario.faults.as_slice());
         let title = "What it \"shows\".".to_owned();
         let case = Case::from_run(title, expect, &scenario, run, recorded.clone());

@@ -8,7 +8,7 @@ use std::rc::Rc;
 
 use squall_environment::{Disk, InjectedDiskFault, PowerLossReport, SharedDisk, SyncScope};
 use squall_system::{CrashModel, DiskError, DiskFault, Effect, FilePath, Nanos, NodeId};
-use squall_trace::{AppliedExemption, Event, EventKind, Exemption};
+use squall_trace::{AppliedExemption, Event, EventKind, Exemption, Signature};
 
 use crate::cluster::troubles::Troubles;
 use crate::erased::{EffectQueue, Program};
@@ -229,7 +229,8 @@ impl Storage {
         for ForbiddenLine { name, text } in world.instrumentation.take_forbidden_lines(node) {
             if world.checker().roster().damaged().contains(node) {
                 let detail = format!("n{node} logged `{name}` after it had read damaged data");
-                world.exempt(AppliedExemption::new(Exemption::DamagedNode, [node], detail));
+                let applied = AppliedExemption::new(Exemption::DamagedNode, [node], detail);
+                world.exempt(applied.excusing(&Signature::of_sut("assertion", &name)));
             } else {
                 let message = format!("it logged a forbidden line: {text}").into();
                 world

@@ -59,7 +59,7 @@ impl Query {
         // conditions have narrowed the kinds.
         for term in self.terms.iter().filter(|term| term.expected) {
             let Predicate::Text(pattern) = &term.test else { continue };
-            let text = &pattern.0.join("*");
+            let text = &pattern.text;
             if text.contains('.') && KIND_NAMES.contains(&text.as_str()) {
                 return error(term.offset, &format!("to select a kind of event, write `k:{text}`"));
             }
@@ -202,7 +202,7 @@ impl FilterAudit {
             }
             Predicate::Text(ref pattern) if !self.has_kind => Some(format!(
                 "no event contains \"{}\"; check the spelling, and add a `k:` condition",
-                pattern.0.join("*")
+                pattern.text
             )),
             _ => None,
         }

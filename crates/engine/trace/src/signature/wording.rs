@@ -1,8 +1,12 @@
 //! The constant text of a message, which tells apart failures that share a signature.
 
-/// The number of words that count in a message whose end has been cut off. The place of the cut
-/// depends on the lengths of the numbers before it.
-const WORDS_BEFORE_CUT: usize = 32;
+use std::fmt;
+
+use squall_system::Digest;
+
+/// The bytes that an [abridged](abridge) message may take for each letter that it keeps. The rest is
+/// room for its numbers and punctuation.
+const BYTES_PER_LETTER: usize = 16;
 
 /// The names in the timestamps of log lines.
 const DATE_WORDS: [&str; 19] = [
@@ -25,15 +29,13 @@ const DATE_WORDS: [&str; 19] = [
 /// assert_eq!(wording.to_filter(), r#"wording:"cannot apply entry*term*>""#);
 /// ```
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Wording(Vec<String>);
+pub struct Wording(String);
 
 impl Wording {
     /// Returns the constant text of `message`.
     #[must_use]
     pub fn of(message: &str) -> Wording {
         let message = message.replace(char::is_control, " ");
-        let is_cut = message.contains("...") && message.len() > 500;
-        let mut words_left = if is_cut { WORDS_BEFORE_CUT } else { usize::MAX };
 
         // Split the message at its variable words, and at the characters that a filter can't quote.
         let mut pieces = vec![String::new()];
@@ -44,29 +46,83 @@ impl Wording {
             }
 
             pieces.last_mut().expect("there is always a piece").push_str(token);
-            words_left -= usize::from(token.starts_with(char::is_alphabetic));
-            if words_left == 0 {
-                break;
-            }
         }
 
         // Drop the padding and the punctuation around numbers, so that `[1, 2]` equals `[1, 2, 3]`.
         let is_filler = |c: char| c.is_whitespace() || ".,:;|()[]{}\\".contains(c);
         let pieces = pieces.iter().map(|piece| piece.trim_matches(is_filler));
-        Wording(pieces.filter(|piece| !piece.is_empty()).map(str::to_owned).collect())
+        Wording(Vec::from_iter(pieces.filter(|piece| !piece.is_empty())).join("*"))
+    }
+
+    /// Creates a wording from the text that it is displayed as.
+    #[must_use]
+    pub fn from_text(text: &str) -> Wording {
+        Wording(text.replace('"', ""))
+    }
+
+    /// Returns the text with a `*` for each variable part. Users' known failures and cases contain this,
+    /// so it must stay the same for a message.
+    #[must_use]
+    pub fn as_str(&self) -> &str {
+        &self.0
     }
 
     /// Returns the event filter that selects the violations whose message has this text.
     #[must_use]
     pub fn to_filter(&self) -> String {
-        format!("wording:\"{}\"", self.joined())
+        format!("wording:\"{self}\"")
+    }
+}
+
+impl fmt::Display for Wording {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.pad(&self.0)
+    }
+}
+
+/// Shortens a message of the system under test whose constant text has more than `max_letters`.
+///
+/// Two long messages may only differ in the part that is left out, and must still count as different
+/// failures. That part is therefore replaced by a checksum of the whole message's [`Wording`], spelled
+/// in letters so that it is constant text itself. The numbers in a message don't count toward the
+/// limit, so two occurrences of one failure are cut at the same words.
+///
+/// ```
+/// use squall_trace::{Wording, abridge};
+///
+/// let wording = |text| Wording::of(&abridge(text, 20));
+/// let first = "entry 7 has an invalid header, and so it can't be applied";
+/// assert_ne!(wording(first), wording("entry 7 has an invalid footer, and so it can't be applied"));
+/// assert_eq!(wording(first), wording("entry 4096 has an invalid header, and so it can't be applied"));
+/// ```
+#[must_use]
+pub fn abridge(message: &str, max_letters: usize) -> String {
+    let fits = |max_letters: usize| {
+        let mut letters = 0;
+        let mut bytes = 0;
+        move |token: &&str| {
+            if !is_variable(token) {
+                letters += token.chars().filter(|c| c.is_alphabetic()).count();
+            }
+            bytes += token.len();
+            letters <= max_letters && bytes <= max_letters * BYTES_PER_LETTER
+        }
+    };
+    let tokens = Vec::from_iter(tokens(message));
+    if tokens.iter().copied().take_while(fits(max_letters)).count() == tokens.len() {
+        return message.to_owned();
     }
 
-    /// Returns the text with a `*` for each variable part. Users' known failures contain this, so it
-    /// must stay the same for a message.
-    pub(crate) fn joined(&self) -> String {
-        self.0.join("*")
-    }
+    // The start of a message says what has failed, and its end often has the cause.
+    let head = tokens.iter().copied().take_while(fits(max_letters / 2)).count();
+    let tail = tokens.iter().copied().rev().take_while(fits(max_letters / 4)).count();
+    let head = tokens[..head].concat();
+    let tail = tokens[tokens.len() - tail..].concat();
+
+    let digest = Digest::new().add_bytes(Wording::of(message).as_str().as_bytes()).finish();
+    let nibbles = digest.to_le_bytes().into_iter().flat_map(|byte| [byte >> 4, byte & 15]);
+    let checksum = String::from_iter(nibbles.map(|nibble| char::from(b'a' + nibble)));
+    format!("{head} ... (checksum {checksum}) ... {tail}")
 }
 
 /// Splits text into words, which include paths and IDs with hyphens, and single other characters.
@@ -91,7 +147,7 @@ fn is_variable(word: &str) -> bool {
 mod tests {
     use proptest::prelude::*;
 
-    use super::Wording;
+    use super::{Wording, abridge};
     use crate::{Event, EventKind, Query, Signature, Violation};
 
     fn selects(wording: &Wording, message: &str) -> bool {
@@ -123,12 +179,31 @@ mod tests {
     }
 
     #[test]
-    fn place_at_which_a_long_message_is_cut_does_not_count() {
-        let cut = |index| format!("{:.600}...", format!("entry {index} {}", "is lost ".repeat(99)));
-        assert_eq!(Wording::of(&cut(7)), Wording::of(&cut(12345)));
+    fn abridged_message_has_a_bounded_length() {
+        assert_eq!(abridge("entry 7 is lost", 11), "entry 7 is lost");
+        for long in ["is lost ".repeat(9999), "7, ".repeat(9999), "x".repeat(99_999)] {
+            assert!(abridge(&long, 100).len() < 1600);
+        }
     }
 
     proptest! {
+        #[test]
+        fn abridged_messages_differ_only_if_the_whole_ones_do(
+            words in prop::collection::vec("[a-z]{1,9}[ ,:]", 1..200),
+            changed: prop::sample::Index,
+            numbers: [u32; 2],
+        ) {
+            let wording = |words: &[String], number: u32| {
+                let pieces = Vec::from_iter(words.chunks(7).map(<[String]>::concat));
+                Wording::of(&abridge(&pieces.join(&format!(" {number} ")), 100))
+            };
+            prop_assert_eq!(wording(&words, numbers[0]), wording(&words, numbers[1]));
+
+            let mut others = words.clone();
+            changed.get_mut(&mut others).insert(0, 'x');
+            prop_assert_ne!(wording(&words, numbers[0]), wording(&others, numbers[0]));
+        }
+
         #[test]
         fn filter_selects_its_own_message(message in r#"[aB1 .*"'\\<:\t\né-]{0,30}"#) {
             prop_assert!(selects(&Wording::of(&message), &message));

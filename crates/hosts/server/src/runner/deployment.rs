@@ -12,7 +12,7 @@ use squall_linux::{Exit, Meter, Program, Spin, StoppedProcess};
 use squall_posix::fs::FileSystem;
 use squall_simulator::operator::Reporter;
 use squall_system::{Nanos, NodeId, NodeSet, RaftEvent};
-use squall_trace::{AppliedExemption, EventKind, Wording};
+use squall_trace::EventKind;
 
 use self::lifecycle::{Lifecycle, Release};
 use self::membership::Membership;
@@ -44,10 +44,6 @@ pub(crate) struct Deployment {
     pub(super) founding_conf: Cell<Option<RaftEvent>>,
     /// The coverage points that have been reported, each with whether it was reached.
     pub(super) coverage_points: RefCell<BTreeSet<(String, bool)>>,
-    /// The names and wordings of the assertions whose failure has been reported.
-    pub(super) failed_assertions: RefCell<BTreeSet<(String, Wording)>>,
-    /// The exemptions that [`exempt_once`](Self::exempt_once) has reported.
-    exemptions: RefCell<Vec<AppliedExemption>>,
     /// The number of bytes of output that have been reported as events.
     pub(super) logged_bytes: Cell<usize>,
     /// The number of operations that the clients have sent to any node.
@@ -109,8 +105,6 @@ impl Deployment {
             states: RefCell::default(),
             founding_conf: Cell::new(None),
             coverage_points: RefCell::default(),
-            failed_assertions: RefCell::default(),
-            exemptions: RefCell::default(),
             logged_bytes: Cell::new(0),
             requests: Cell::new(0),
             http_requests: Cell::new(0),
@@ -126,20 +120,12 @@ impl Deployment {
         self.reporter.report(event);
     }
 
-    /// Reports an exemption that a server can earn without limit, unless it has already been reported.
-    pub(super) fn exempt_once(&self, applied: AppliedExemption) {
-        const MAX_EXEMPTIONS: usize = 1024;
+    /// Counts an event that quotes `text` toward the limits on a run's output.
+    pub(super) fn count_output(&self, text: &str) {
+        /// The approximate size of an event without its text.
+        const EVENT_BYTES: usize = 128;
 
-        let mut known = self.exemptions.borrow_mut();
-        let is_same_rule = |other: &AppliedExemption| other.exemption == applied.exemption;
-        if known.contains(&applied)
-            || known.len() >= MAX_EXEMPTIONS && known.iter().any(is_same_rule)
-        {
-            return;
-        }
-
-        known.push(applied.clone());
-        self.report(applied.into());
+        self.logged_bytes.update(|bytes| bytes + EVENT_BYTES + text.len());
     }
 
     pub(super) fn node(&self, id: NodeId) -> RefMut<'_, NodeRecord> {

@@ -184,6 +184,11 @@ fn checksum_difference(found: &state::Difference<NodeId>) -> Option<Difference> 
     difference(Some(&found.name), &checksums)
 }
 
+/// Returns the names of the tables and fields in which a digest can differ from another.
+pub(super) fn names(digest: &str) -> BTreeSet<String> {
+    state::names(&Map::from_iter(tables(digest)))
+}
+
 /// Returns the names of the tables that are the same in two digests.
 pub(crate) fn unchanged_tables(before: &str, after: &str) -> Vec<String> {
     let before = tables(before);

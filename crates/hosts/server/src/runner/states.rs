@@ -1,14 +1,20 @@
 //! The [states](squall_trace::state) that servers offer as JSON, in a Raft event or as a digest.
 
 use std::collections::BTreeSet;
+use std::fmt;
 
+use serde::de::{self, Deserialize, Deserializer, MapAccess, SeqAccess, Visitor};
 use serde_json::{Map, Value};
+use squall_system::diagnostics::format_truncated;
 use squall_system::{Digest, NodeId, RaftEvent};
 use squall_trace::EventKind;
 use squall_trace::state::{self, Rows};
 
 /// The length of the longest line with a state.
 const MAX_STATE_BYTES: usize = 256 << 10;
+
+/// The end of a string that stands for a number.
+const NUMBER_SUFFIX: &[u8] = b" (number)\"";
 
 /// Checks the length of a `line` with a state, which may still be unfinished.
 pub(super) fn check_length(line: &[u8]) -> Result<(), String> {
@@ -25,12 +31,70 @@ pub(super) fn check_length(line: &[u8]) -> Result<(), String> {
 /// Parses a `line` with a state.
 pub(super) fn parse(line: &[u8]) -> Result<Value, String> {
     check_length(line)?;
-    serde_json::from_slice(&quote_inexact_numbers(line))
-        .map_err(|error| format!("a `state` is not valid JSON: {error}"))
+    let json = quote_inexact_numbers(line);
+    let invalid = |error| format!("a `state` is not valid JSON: {error}");
+    serde_json::from_slice::<UniqueKeys>(&json).map_err(invalid)?;
+    serde_json::from_slice(&json).map_err(invalid)
 }
 
-/// Turns each number other than a 64-bit integer into a string. The parser would round it, and two
-/// different values could become equal.
+/// Any JSON value in which no object repeats a key. The parser would keep only the last of the values,
+/// and so hide a row that only one replica has.
+struct UniqueKeys;
+
+impl<'de> Deserialize<'de> for UniqueKeys {
+    fn deserialize<D: Deserializer<'de>>(from: D) -> Result<Self, D::Error> {
+        from.deserialize_any(UniqueKeys)
+    }
+}
+
+impl<'de> Visitor<'de> for UniqueKeys {
+    type Value = UniqueKeys;
+
+    fn expecting(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("a JSON value")
+    }
+
+    fn visit_map<A: MapAccess<'de>>(self, mut object: A) -> Result<Self, A::Error> {
+        let mut keys = BTreeSet::new();
+        while let Some((key, UniqueKeys)) = object.next_entry::<String, _>()? {
+            if let Some(key) = keys.replace(key) {
+                let key = format_truncated(format_args!("{key:?}"), 100);
+                return Err(de::Error::custom(format!("an object repeats the key {key}")));
+            }
+        }
+        Ok(self)
+    }
+
+    fn visit_seq<A: SeqAccess<'de>>(self, mut items: A) -> Result<Self, A::Error> {
+        while items.next_element::<UniqueKeys>()?.is_some() {}
+        Ok(self)
+    }
+
+    fn visit_str<E>(self, _: &str) -> Result<Self, E> {
+        Ok(self)
+    }
+
+    fn visit_u64<E>(self, _: u64) -> Result<Self, E> {
+        Ok(self)
+    }
+
+    fn visit_i64<E>(self, _: i64) -> Result<Self, E> {
+        Ok(self)
+    }
+
+    fn visit_bool<E>(self, _: bool) -> Result<Self, E> {
+        Ok(self)
+    }
+
+    fn visit_unit<E>(self) -> Result<Self, E> {
+        Ok(self)
+    }
+}
+
+/// Turns each number other than a 64-bit integer into a string, such as `"1.5 (number)"`. The parser
+/// would round it, and two different values could become equal.
+///
+/// A string that already has that ending gets another, so that it never equals a number.
 fn quote_inexact_numbers(json: &[u8]) -> Vec<u8> {
     let mut quoted = Vec::with_capacity(json.len());
     let mut rest = json;
@@ -47,7 +111,9 @@ fn quote_inexact_numbers(json: &[u8]) -> Vec<u8> {
         let token;
         (token, rest) = rest.split_at(length);
         if is_number && !is_integer(token) {
-            quoted.extend([b"\"", token, b"\""].concat());
+            quoted.extend([b"\"", token, NUMBER_SUFFIX].concat());
+        } else if token.ends_with(NUMBER_SUFFIX) {
+            quoted.extend([&token[..token.len() - 1], NUMBER_SUFFIX].concat());
         } else {
             quoted.extend_from_slice(token);
         }
@@ -143,8 +209,23 @@ mod tests {
     fn numbers_keep_all_their_digits() {
         let line =
             br#"[18446744073709551615,-3,18446744073709551617,0.10,1e999,true,"\"1.5\\",2.5]"#;
-        let expected = r#"[18446744073709551615,-3,"18446744073709551617","0.10","1e999",true,"\"1.5\\","2.5"]"#;
+        let expected = r#"[18446744073709551615,-3,"18446744073709551617 (number)","0.10 (number)","1e999 (number)",true,"\"1.5\\","2.5 (number)"]"#;
         assert_eq!(parse(line).unwrap().to_string(), expected);
         assert!(parse(br#"["open\"#).is_err());
+    }
+
+    #[test]
+    fn number_never_equals_a_string() {
+        let values = [r#"1.5"#, r#""1.5""#, r#""1.5 (number)""#].map(|json| parse(json.as_bytes()));
+        assert_eq!(BTreeSet::from(values.map(|value| value.unwrap().to_string())).len(), 3);
+    }
+
+    #[test]
+    fn repeated_key_is_refused_at_any_depth() {
+        assert!(parse(br#"{"a":{"7":1},"b":[{"7":-1},{"7":null}]}"#).is_ok());
+        for json in [r#"{"t":{"7":1,"7":1}}"#, r#"{"t":[{"7":1,"\u0037":2}]}"#] {
+            let error = parse(json.as_bytes()).unwrap_err();
+            assert!(error.contains(r#"repeats the key "7""#), "{error}");
+        }
     }
 }

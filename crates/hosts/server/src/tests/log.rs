@@ -46,10 +46,9 @@ fn colors_are_removed_from_a_line_before_it_is_matched() {
 
 #[test]
 fn long_line_is_matched_as_a_whole() {
-    // The first event of the line ends in the middle of the forbidden words.
     let outcome = run(&preceded_by("printf '%016380d is corrupt\\n' 0"), 1, "", &[]);
     outcome.assert_fails("sut/assertion#corrupt");
-    assert!(outcome.log.iter().any(|line| line == "corrupt"));
+    assert!(outcome.log.iter().any(|line| line.ends_with("0 is corrupt")));
 }
 
 #[test]

@@ -136,10 +136,8 @@ fn retry_loop_is_named_by_its_line() {
 }
 
 #[test]
-fn long_line_counts_once_toward_a_retry_loop() {
-    // The short lines come close to the limit, and each piece of the long one has their wording.
-    let script = "printf '%s\\n' $(yes x | head -n 1990); printf '%-16384s' $(yes x | head -n 40); \
-                  echo; exec FIXTURE rename";
+fn burst_of_similar_lines_is_no_retry_loop() {
+    let script = "printf 'loaded key %s\\n' $(seq 20000); exec FIXTURE rename";
     let mut server = scripted(script, "volatile = true");
     Arc::make_mut(&mut server.calibration).usual_lines = Some([].into());
     assert_eq!(run(&server, 1, "", &[]).signature(), "Pass");

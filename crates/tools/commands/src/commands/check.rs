@@ -99,7 +99,7 @@ fn check_trace(bytes: &[u8], found: &ImportedHistory) -> Result<CheckedTrace, Tr
     let mut impossible = None;
     let lines = reader.by_ref().map_while(Result::ok).take_while(|line| {
         let problem = line.event.as_ref().and_then(|event| check_stored_event(event).err());
-        impossible = problem.map(|message| TraceError { line: line.number, column: None, message });
+        impossible = problem.map(|message| TraceError::at(line.number, message));
         impossible.is_none()
     });
     let mut events = lines.filter_map(|line| {

@@ -20,12 +20,12 @@ use std::time::Instant;
 use clap::{Args as ClapArgs, Subcommand, ValueEnum};
 use serde_json::json;
 use squall::Sut;
-use squall::internal::guard::{self, Budget, Sample};
+use squall::internal::guard::{Budget, Sample};
 use squall::internal::planned_run::PlannedRun;
-use squall::internal::recording;
-use squall::internal::verification::CaseResult;
+use squall::internal::verification::{CaseResult, Outcome, has_bug};
+use squall::internal::{lookup, recording};
 use squall_report::why::find_violation;
-use squall_scenario::{Case, Expectation, OTHER_FAILURES};
+use squall_scenario::{Case, Expectation};
 use squall_simulator::{RunReport, shrink};
 use squall_sweep::RunRecord;
 use squall_trace::{CheckId, Question, SignaturePattern, Tally, TestVerdict, Verdict};
@@ -90,8 +90,6 @@ const KNOWN_BUGS: &str = "known-bugs";
 /// The marker file that excludes a subdirectory from the enclosing corpus.
 const CORPUS_MARKER: &str = ".corpus";
 
-const CASE_SUFFIX: &str = ".case.toml";
-
 /// Runs `squall corpus` and returns its exit code.
 pub(crate) fn corpus(args: &CorpusArgs, context: &Context) -> Result<u8, CommandError> {
     match &args.command {
@@ -99,10 +97,6 @@ pub(crate) fn corpus(args: &CorpusArgs, context: &Context) -> Result<u8, Command
         CorpusCommand::Verify(what) => verify(what, OnDrift::Report, &args.dir, context),
         CorpusCommand::Update(what) => verify(what, OnDrift::Record, &args.dir, context),
     }
-}
-
-fn is_case(path: &Path) -> bool {
-    [CASE_SUFFIX, ".case.json"].iter().any(|suffix| path.to_string_lossy().ends_with(suffix))
 }
 
 /// Finds all cases and traces under `directory`, recursively, sorted by path.
@@ -121,7 +115,10 @@ fn entries(directory: &Path) -> Result<Vec<PathBuf>, CommandError> {
             let name = path.file_name().unwrap_or_default().to_string_lossy().into_owned();
             let list = if path.is_dir() && !path.join(CORPUS_MARKER).exists() {
                 &mut open
-            } else if is_case(&path) || name.ends_with(".jsonl") || name.ends_with(".jsonl.zst") {
+            } else if lookup::is_stored_case(&path)
+                || name.ends_with(".jsonl")
+                || name.ends_with(".jsonl.zst")
+            {
                 &mut found
             } else {
                 continue;
@@ -181,7 +178,8 @@ pub(crate) fn add(
     let (run, result, sample) = try_out(&mut case, &source, args.guard, context)?;
     let verdict = result.verdict();
     let awaits_fix = verdict == TestVerdict::Fail && !case.scenario.expect.must_fail;
-    let is_too_rare = result.has_too_few_seeds && !case.scenario.expect.must_fail;
+    let is_too_rare = matches!(result.outcome, Outcome::TooFewSeeds | Outcome::BlindGuard(_))
+        && !case.scenario.expect.must_fail;
     if verdict != TestVerdict::Pass && !awaits_fix && !is_too_rare {
         let reason = describe(&case, &result) + &result.other_seeds_note();
         let is_gone = result.origin.is_some() && case.scenario.expect.must_fail;
@@ -191,7 +189,7 @@ pub(crate) fn add(
     }
 
     record_run(&mut case, &sut, verdict, &result.report);
-    let path = directory.join(case_path(&case, &result.report));
+    let path = case_path(directory, &case, &result.report);
     anchor_description(&mut case.scenario, &path);
     if path.exists() && !(sample.is_some() && destination::is_same_file(&path, &source)) {
         return Err(CommandError::bad_input(format!("{} already exists", path.display())));
@@ -235,9 +233,9 @@ fn try_out(
 
     // A rate from before the fix must survive, so only a sample with the bug replaces it. A trace has
     // none to lose.
-    let rate = case.failure_rate.as_ref().filter(|rate| rate.of.is_some());
+    let rate = case.failure_rate.as_ref().filter(|rate| rate.unsupported.is_some());
     let is_reliable = rate.is_some_and(|rate| rate.failed >= budget.enough_failures());
-    let takes_any_sample = guard::has_bug(case, &result.report) || !find::is_case(source)?;
+    let takes_any_sample = has_bug(case, &result.report) || !find::is_case(source)?;
     let mut sample = None;
     if !case.scenario.expect.signatures.is_empty()
         && !is_reliable
@@ -321,20 +319,20 @@ fn case_from_trace(
     path: &Path,
     context: &Context,
 ) -> Result<(Case, Sut), CommandError> {
-    let RecordedRun { mut run, footer, events, .. } =
-        traces::read(path, context)?.focus_on_first_violation();
-    let mut signature = footer.signature;
+    let recorded = traces::read(path, context)?.focus_on_first_violation();
+    let mut failure = recorded.first_violation().map(Expectation::failure);
+    let RecordedRun { mut run, footer, landmarks, .. } = recorded;
     let mut reason = Case::title_from(&footer.reason);
     if let Some(target) = &args.selection.violation {
-        let (_, selected) = find_violation(&events, target).map_err(CommandError::bad_input)?;
-        signature = Some(selected.signature.clone());
+        let (_, selected) = find_violation(&landmarks, target).map_err(CommandError::bad_input)?;
+        failure = Some(Expectation::failure(selected));
         reason = Case::title_from(&selected.message);
         let known_failures = &mut run.plan.scenario.known_failures;
         known_failures.retain(|entry| selected.status.known_as() != Some(&entry.name));
     }
 
     let plan = &run.plan;
-    let expect = expectation(args, Vec::from_iter(signature.map(SignaturePattern::from)))?;
+    let expect = expectation(args, failure.unwrap_or_default())?;
     let title = match &args.title {
         Some(title) => title.clone(),
         None if reason.is_empty() => format!("{} with seed {}", plan.scenario.name, plan.seed),
@@ -385,7 +383,7 @@ fn case_from_case(
     relax_deadline(&mut case, &run);
 
     if args.expect.is_some() {
-        case.scenario.expect = expectation(args, case.scenario.expect.signatures.clone())?;
+        case.scenario.expect = expectation(args, case.scenario.expect.clone())?;
     }
     if case.scenario.expect.must_fail {
         // The signature is all that a failing case has to reach.
@@ -393,7 +391,7 @@ fn case_from_case(
         case.scenario.required_coverage.clear();
     } else {
         // The failures that came with the bug must be gone too.
-        case.scenario.known_failures.retain(|entry| entry.name != OTHER_FAILURES);
+        case.scenario.known_failures.retain(|entry| !entry.is_seen_with_bug());
     }
     if let Some(title) = &args.title {
         case.title.clone_from(title);
@@ -404,21 +402,19 @@ fn case_from_case(
     Ok((case, run.sut))
 }
 
-fn expectation(
-    args: &CorpusAddArgs,
-    signatures: Vec<SignaturePattern>,
-) -> Result<Expectation, CommandError> {
+/// Returns the expectation about `failure` that `--expect` asks for.
+fn expectation(args: &CorpusAddArgs, failure: Expectation) -> Result<Expectation, CommandError> {
     let must_fail = match args.expect {
-        None => !signatures.is_empty(),
+        None => !failure.signatures.is_empty(),
         Some(ExpectedVerdict::Pass) => false,
         Some(ExpectedVerdict::Fail) => true,
     };
-    if must_fail && signatures.is_empty() {
+    if must_fail && failure.signatures.is_empty() {
         return Err(CommandError::bad_input(
             "cannot use --expect fail: the run did not fail, so it has no signature",
         ));
     }
-    Ok(Expectation { must_fail, signatures })
+    Ok(Expectation { must_fail, ..failure })
 }
 
 /// Checks that a case survives serialization, by writing it as TOML, parsing the TOML and running
@@ -437,9 +433,10 @@ fn round_trip(case: &Case, context: &Context) -> Result<(PlannedRun, CaseResult)
     Ok((run, result))
 }
 
-/// Returns the case's path within the corpus, such as
-/// `known-bugs/raftexample-stale-read-d90420.case.toml`.
-fn case_path(case: &Case, report: &RunReport) -> PathBuf {
+/// Returns the case's path in the corpus `directory`, such as
+/// `known-bugs/raftexample-stale-read-d90420.case.toml`. If a case for another failure of the same run
+/// has that name, it gets a number.
+fn case_path(directory: &Path, case: &Case, report: &RunReport) -> PathBuf {
     let folder = if case.scenario.expect.must_fail { KNOWN_BUGS } else { REGRESSIONS };
 
     let kind = match case.scenario.expect.signatures.first().map(SignaturePattern::kind) {
@@ -451,7 +448,15 @@ fn case_path(case: &Case, report: &RunReport) -> PathBuf {
     let name = format::slugify(&case.scenario.name);
     let kind = format::slugify(kind);
     let id = recording::run_id(report.hash);
-    Path::new(folder).join(format!("{name}-{kind}-{id}{CASE_SUFFIX}"))
+    let is_about_other_failure = |path: &Path| {
+        let bytes = lookup::read(path).unwrap_or_default();
+        let stored = squall_scenario::parse_case_bytes("the stored case", &bytes, &[]);
+        stored.is_ok_and(|stored| stored.scenario.expect != case.scenario.expect)
+    };
+
+    let directory = directory.join(folder);
+    let mut paths = lookup::case_paths(&directory, format!("{name}-{kind}-{id}"));
+    paths.find(|path| !is_about_other_failure(path)).expect("there are enough numbers")
 }
 
 /// Returns whether the new case supersedes the file at `source`. This happens when the expected
@@ -501,7 +506,7 @@ fn verify(
     let mut passed = 0;
     for (done, path) in entries.iter().enumerate() {
         progress::VERIFIED.set(done as u64, entries.len() as u64);
-        let verified = match is_case(path) {
+        let verified = match lookup::is_stored_case(path) {
             true => verify_case(path, args, on_drift, directory, context)?,
             false => verify_trace(path, on_drift, context)?,
         };
@@ -555,7 +560,7 @@ fn verify_case(
     let record = case::to_record(&result, &case, &run, path);
     let advice = case::advise_on_other_failure(&result, &record, None);
     Ok(VerifiedFile {
-        tally: result.tally,
+        tally: result.tally(),
         record,
         message,
         is_updated,
@@ -642,7 +647,7 @@ fn update_case(
         return Ok(false);
     }
 
-    let text = String::from_utf8_lossy(&squall::internal::lookup::read(path)?).into_owned();
+    let text = String::from_utf8_lossy(&lookup::read(path)?).into_owned();
     let updated = replace_recording(&text, case).ok_or_else(|| {
         CommandError::bad_input(format!("cannot update the case {}", path.display()))
     })?;
@@ -690,7 +695,7 @@ fn verify_trace(
     context: &Context,
 ) -> Result<VerifiedFile, CommandError> {
     let recorded = traces::read(path, context)?;
-    let result = traces::judge(&recorded, &recorded.run.sut, traces::replay(&recorded), context)?;
+    let result = traces::judge(&recorded, &recorded.run.sut, traces::replay(&recorded)?, context)?;
 
     // A reference trace must keep its events, so it isn't enough that it still fails.
     let has_moved =

@@ -1,6 +1,7 @@
 //! The `squall inspect` command, which queries a trace for events, cluster state and causes.
 
 use std::collections::BTreeSet;
+use std::path::Path;
 
 use clap::Args as ClapArgs;
 use squall_report::StateTable;
@@ -18,9 +19,12 @@ use crate::execution::logs;
 use crate::exit;
 use crate::input::find;
 use crate::input::traces::{self, TraceLines};
-use crate::printing::invocation;
 use crate::printing::output::{self, CommandError, Format};
+use crate::printing::{format, invocation};
 use crate::storage::saved_runs;
+
+/// The number of events before a violation that the command in a brief explanation lists.
+const PRECEDING_EVENTS: u64 = 1000;
 
 /// Arguments of `squall inspect`.
 #[derive(Debug, ClapArgs)]
@@ -104,7 +108,18 @@ pub(crate) fn inspect(args: &InspectArgs, context: &Context) -> Result<u8, Comma
     let needs_whole_run = at.is_some() || target.is_some() || args.lanes || args.log.is_some();
     let TraceLines { events, logs: records, unknown } = if needs_whole_run || find::is_case(&path)?
     {
-        traces::read_with_logs(&path, args.log.as_ref(), context)?
+        match (traces::read_unless_too_large(&path, args.log.as_ref(), context)?, &target) {
+            (Ok(lines), _) => lines,
+            (
+                Err(_),
+                Some(target @ (ExplainTarget::Violation(_) | ExplainTarget::NthViolation(_))),
+            ) => {
+                return list_evidence(&path, target, args, context);
+            }
+            (Err(error), _) => {
+                return Err(CommandError::bad_input(format!("{}: {error}", path.display())));
+            }
+        }
     } else {
         traces::read_matches(&path, &query, limit)?
     };
@@ -142,6 +157,34 @@ pub(crate) fn inspect(args: &InspectArgs, context: &Context) -> Result<u8, Comma
         }
     }
 
+    Ok(exit::PASS)
+}
+
+/// Lists a violation and the events that prove it, for a trace that is too large to explain.
+fn list_evidence(
+    path: &Path,
+    target: &ExplainTarget,
+    args: &InspectArgs,
+    context: &Context,
+) -> Result<u8, CommandError> {
+    let violations = traces::read_violations(path, context)?;
+    let (shown, violation) =
+        why::find_violation(&violations, target).map_err(CommandError::bad_input)?;
+    let is_cited = |event: &Event| event.seq == shown.seq || violation.core.contains(&event.seq);
+    let events = traces::read_selected(path, is_cited)?;
+    list(&Vec::from_iter(events.iter().map(Row::Event)), args)?;
+
+    let last = violation.core.last().unwrap_or(&shown.seq);
+    output::eprint_line(
+        "note: the run is too long for a full explanation, so these are only the events that prove \
+         the violation. To see what has led to them, run:",
+    );
+    output::eprint_unwrapped(&format!(
+        "  {} inspect {} seq:{}..{last}",
+        invocation::command_name(),
+        format::quote_path(path),
+        last.saturating_sub(PRECEDING_EVENTS),
+    ));
     Ok(exit::PASS)
 }
 

@@ -164,7 +164,7 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
 
     let known_failures = args.known_failures.read(context)?;
     let mut recorded = traces::read(&path, context)?;
-    if recorded.events.iter().any(server::is_command_start) {
+    if recorded.landmarks.iter().any(server::is_command_start) {
         return Err(CommandError::bad_input(
             "a trace doesn't record the command of --exec; replay the original trace instead",
         ));
@@ -176,14 +176,18 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
     let sut = recorded.run.sut.clone();
     let server = recorded.server.as_ref();
     args.keep_data(&mut recorded.run, server)?;
-    let stop = args.stop(&recorded.run, server, &recorded.events)?;
+    let mut events = Vec::new();
+    if args.break_at.is_some() && server.is_some() {
+        events = traces::read_events(&path, context)?;
+    }
+    let stop = args.stop(&recorded.run, server, &events)?;
     if let (Some(stop), Some(script)) = (&stop, &args.exec)
         && let Some(code) = stop.exec(script)?
     {
         return Ok(code);
     }
 
-    let replayed = args.debug(&recorded.run, server, context, || Ok(traces::replay(&recorded)))?;
+    let replayed = args.debug(&recorded.run, server, context, || traces::replay(&recorded))?;
     let mut result = traces::judge(&recorded, &sut, replayed, context)?;
     logs::print_backtrace(&result.report);
     match stop {
@@ -202,7 +206,7 @@ pub(crate) fn replay(args: &ReplayArgs, context: &Context) -> Result<u8, Command
         && let Some(case) = recorded.failure_case(context)
     {
         let others = verify_failure(&case, &sut, known_failures, args.guard, context);
-        result.tally = others.tally;
+        result.tally = others.tally();
         json = RunRecord {
             verdict: result.verdict(),
             diverged: json.diverged,
@@ -279,7 +283,8 @@ fn verify_failure(
     let mut saved = PlannedRun::new(sut, &case.scenario, case.seed, &[]);
     saved.plan.scenario.add_other_bugs(known_failures);
 
-    case::verify(case, &saved, CaseResult::new(case, saved.clone().run_to_verdict()), args, context)
+    let result = CaseResult::new(case, &saved, saved.clone().run_to_verdict());
+    case::verify(case, &saved, result, args, context)
 }
 
 /// Describes the search of other seeds for the failure that a trace `was` recorded with.
@@ -288,6 +293,7 @@ fn describe_verification(was: &str, result: &CaseResult) -> String {
     let text = match result.verdict() {
         TestVerdict::Pass => format!("{now}  the events differ, and the bug still occurs"),
         TestVerdict::Fail => case::describe_failure(result),
+        TestVerdict::Untested => result.headline.clone().unwrap_or_default(),
         _ => format!("does not reproduce: expected {was}, but the verdict is now {now}"),
     };
     text + &result.other_seeds_note()

@@ -24,7 +24,7 @@ use squall::internal::planned_run::PlannedRun;
 use squall::internal::recording::{BufferedRun, FailureSummary};
 use squall::internal::seed::Seed;
 use squall::internal::verification;
-use squall_scenario::{Case, Plan, Requirement};
+use squall_scenario::{Case, Requirement};
 use squall_simulator::RunReport;
 use squall_sweep::Divergence;
 use squall_trace::{Tally, TestVerdict, Verdict};
@@ -245,11 +245,13 @@ fn run_and_record<'a>(
 
     // Compare the result with what the file expects. A case's expectations are about this run. Most of
     // a scenario's, such as "some seed installs a snapshot", can only be judged over many seeds.
-    let mut tally = match case {
-        Some(case) => verification::tally(case, &report),
-        None => Tally::of(&report.verdict),
-    };
-    let unmet = unmet_expectation(&run.plan, case, &report);
+    let mut tally = Tally::of(&report.verdict);
+    for requirement in case.iter().flat_map(|case| case.unmet_requirements(&report.evidence())) {
+        if let Requirement::Failure(_) = requirement {
+            requirement.count_as_unmet(&mut tally);
+        }
+    }
+    let unmet = unmet_expectation(run, case, &report);
     tally.unmet += u64::from(unmet.is_some());
 
     Ok(RunResult {
@@ -380,21 +382,22 @@ fn execute(
 
 /// Returns a message if a passing run missed, or couldn't evaluate, an expectation that applies to a
 /// single run. `case` is the case that the run repeats without changes, if any.
-fn unmet_expectation(plan: &Plan, case: Option<&Case>, report: &RunReport) -> Option<String> {
+fn unmet_expectation(run: &PlannedRun, case: Option<&Case>, report: &RunReport) -> Option<String> {
     if report.verdict != Verdict::Pass {
         return None;
     }
 
     // A case lists the situations that led to its bug, such as a leader change. If the run no longer
     // gets into them, its pass doesn't show that the bug is fixed.
-    let unreached =
-        case.map(|case| verification::unreached_requirements(case, report)).unwrap_or_default();
+    let unreached = case
+        .map(|case| verification::unreached_requirements(case, run, report))
+        .unwrap_or_default();
     if !unreached.is_empty() {
         return Some(format!("the case no longer reaches {}", unreached.join(", ")));
     }
 
     // A limit on the time to recover from a fault means nothing if the run measured no such time.
-    let unmet = plan.scenario.unmet_requirements(&report.evidence());
+    let unmet = run.plan.scenario.unmet_requirements(&report.evidence());
     if unmet.contains(&Requirement::TimedRecovery) {
         let message = "`expect.recovery.max` was not tested, because a recovery was not timed";
         return Some(message.to_owned());

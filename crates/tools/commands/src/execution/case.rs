@@ -11,13 +11,13 @@ use squall::internal::guard::{self, Budget, Sample};
 use squall::internal::lookup::ScenarioFile;
 use squall::internal::planned_run::PlannedRun;
 use squall::internal::recording::case_recording;
-use squall::internal::verification::{self, CaseResult};
-use squall_scenario::{Case, CaseOrigin, GuardKind, KnownFailure, OTHER_FAILURES, Scenario};
+use squall::internal::verification::{self, CaseResult, Outcome};
+use squall_scenario::{Case, CaseOrigin, GuardKind, Scenario};
 use squall_simulator::RunReport;
 use squall_sweep::RunRecord;
 use squall_sweep::format::TEXT_COLUMN;
 use squall_sweep::text::SYMPTOM_HINT;
-use squall_trace::{CheckId, Violation};
+use squall_trace::CheckId;
 
 use crate::args::GuardArgs;
 use crate::context::Context;
@@ -54,8 +54,8 @@ pub(crate) fn judge(
     squall::internal::check_setup(&report)?;
     let is_repeatable = rerun::hash_in_child(run, context)? == report.hash;
 
-    let mut result = CaseResult::new(case, report);
-    result.tally.nondeterministic = u64::from(!is_repeatable);
+    let mut result = CaseResult::new(case, run, report);
+    result.is_nondeterministic = !is_repeatable;
     Ok(result)
 }
 
@@ -86,7 +86,7 @@ pub(crate) fn measure(
         && let Some((scenario, sample)) = swept_origin(source, case)
     {
         case.origin_copy = Some(scenario);
-        swept = Some(sample);
+        swept = sample;
     }
     guard::measure(case, saved, budget, swept, &|origin| load_origin(origin, context), keep_going)
 }
@@ -116,17 +116,16 @@ pub(crate) fn warn_if_too_rare(sample: Sample, run: &PlannedRun, path: &Path) ->
 
 /// Returns the lines that say why a case is [untested](squall_trace::TestVerdict::Untested).
 pub(crate) fn describe_untested(case: &Case, result: &CaseResult) -> String {
-    if !result.has_too_few_seeds {
-        let unreached = verification::unreached_requirements(case, &result.report).join(", ");
-        return format!("the case passes, but no longer reaches {unreached}");
+    let headline = result.headline.clone().unwrap_or_default();
+    if result.outcome != Outcome::TooFewSeeds {
+        return headline;
     }
 
     let remedy = match &case.failure_rate {
-        _ if result.is_disarmed => "the case no longer runs as it did",
         Some(rate) if rate.failed > 0 => "raise --max-events",
         _ => "put the bug back, and `corpus add` the case with a larger --max-events",
     };
-    format!("no seed fails, but they might all pass with the bug too; {remedy}")
+    format!("{headline}; {remedy}")
 }
 
 /// Returns the command that reproduces the failure of another seed, or else the one that sweeps
@@ -147,8 +146,8 @@ pub(crate) fn next_command(result: &CaseResult, path: &Path) -> Option<String> {
 
 /// Returns the first line about a case that has [failed](squall_trace::TestVerdict::Fail).
 pub(crate) fn describe_failure(result: &CaseResult) -> String {
-    match &result.answer {
-        Some(answer) => answer.clone(),
+    match &result.headline {
+        Some(headline) => headline.clone(),
         None => format!("expected pass, got {}", verdict_label(result.decisive_report())),
     }
 }
@@ -160,7 +159,7 @@ pub(crate) fn advise_on_other_failure(
     record: &RunRecord,
     trace: Option<&str>,
 ) -> Option<Vec<String>> {
-    result.answer.as_ref()?;
+    let Outcome::OtherFailure(_) = result.outcome else { return None };
     let command = match trace {
         Some(trace) => format!("{} inspect {trace} --why", invocation::command_name()),
         None => record.reproduce.clone()?,
@@ -200,12 +199,12 @@ pub(crate) fn to_record(
     }
 
     let reasons =
-        Vec::from_iter(result.answer.iter().chain(&result.notes).chain(&record.reason).cloned());
+        Vec::from_iter(result.headline.iter().chain(&result.notes).chain(&record.reason).cloned());
     RunRecord {
         verdict: result.verdict(),
         reason: (!reasons.is_empty()).then(|| reasons.join("; ")),
         file: Some(path.to_owned()),
-        details: json!({ "unreached": verification::unreached_requirements(case, &result.report) }),
+        details: json!({ "unreached": verification::unreached_requirements(case, saved, &result.report) }),
         ..record
     }
 }
@@ -259,32 +258,6 @@ pub(crate) fn has_drifted(case: &Case, report: &RunReport) -> bool {
     case.recorded.as_ref().is_some_and(|recorded| recorded.hash != hash)
 }
 
-/// Makes the `violations` that a case is not about known failures of that case. Returns `true` if
-/// there were any that it didn't list yet.
-pub(crate) fn tolerate<'a>(
-    case: &mut Case,
-    violations: impl IntoIterator<Item = &'a Violation>,
-) -> bool {
-    let scenario = &mut case.scenario;
-    let entry = scenario.known_failures.iter().filter(|entry| entry.name == OTHER_FAILURES);
-    let mut signatures: BTreeSet<_> = entry.flat_map(|entry| entry.signatures.clone()).collect();
-
-    let mut has_grown = false;
-    for violation in violations {
-        if violation.status.known_as().is_none() && !scenario.expect.is_about(&violation.signature)
-        {
-            has_grown |= signatures.insert(violation.signature.same_failure());
-        }
-    }
-
-    if has_grown {
-        let reason = "The saved run also has these failures. They may be effects of the same bug.";
-        let entry = KnownFailure::new(OTHER_FAILURES, reason, signatures.into_iter().collect());
-        scenario.add_known_failures(vec![entry]);
-    }
-    has_grown
-}
-
 /// Gives a new case the known failures that its run needs, and records that run. Returns its report,
 /// which is `report` unless the run has changed.
 pub(crate) fn list_other_failures(case: &mut Case, sut: &Sut, mut report: RunReport) -> RunReport {
@@ -292,8 +265,8 @@ pub(crate) fn list_other_failures(case: &mut Case, sut: &Sut, mut report: RunRep
     const MAX_RERUNS: usize = 8;
 
     for _ in 0..MAX_RERUNS {
-        let has_bug = case.scenario.expect.must_fail && guard::has_bug(case, &report);
-        if !has_bug || !tolerate(case, report.verdict.violations()) {
+        let has_bug = case.scenario.expect.must_fail && verification::has_bug(case, &report);
+        if !has_bug || !case.scenario.tolerate(report.verdict.violations()) {
             break;
         }
         // A run that stops at a violation goes on after a known one, and may then find more.
@@ -335,7 +308,7 @@ pub(crate) fn hash_change_note(case: &Case, sut: &Sut, report: &RunReport) -> St
 #[cfg(test)]
 mod tests {
     use squall_scenario::{Judge, parse_case};
-    use squall_trace::{InconclusiveCause, Signature, TestVerdict, Verdict};
+    use squall_trace::{InconclusiveCause, Signature, TestVerdict, Verdict, Violation};
 
     use super::*;
 
@@ -348,7 +321,8 @@ mod tests {
     fn verdict_is_compared_with_expectation() {
         let text = "about = 'x'\nlimits.duration = '200ms'";
         let scenario = squall_scenario::parse_scenario("x.toml", text, &[]).unwrap();
-        let report = PlannedRun::new(&squall::demo::sut(), &scenario, 0, &[]).run_to_verdict();
+        let mut run = PlannedRun::new(&squall::demo::sut(), &scenario, 0, &[]);
+        let report = run.run_to_verdict();
         let compare = |expect: &String, mut verdict| {
             let text = format!(
                 "squall-case = '1.2'\ntitle = 'x'\nseed = 0\nexpect = {{ {expect} }}\n\
@@ -358,7 +332,7 @@ mod tests {
             if let Verdict::Fail(violations) = verdict {
                 verdict = Verdict::Fail(Judge::new(&case.scenario).judge(violations));
             }
-            CaseResult::new(&case, RunReport { verdict, ..report.clone() }).verdict()
+            CaseResult::new(&case, &run, RunReport { verdict, ..report.clone() }).verdict()
         };
         let fail = |sig| format!("verdict = 'fail', signatures = ['{sig}']");
         let pass = "verdict = 'pass'".to_owned();
@@ -371,9 +345,9 @@ mod tests {
             (&stale, failure(&["durability/lost", stale_read]), TestVerdict::Pass),
             (&fail("liveness/*"), failure(&["liveness/no-commit"]), TestVerdict::Pass),
             (&stall, failure(&["liveness/no-commit"]), TestVerdict::Fail),
-            (&stale, failure(&["sut/halted"]), TestVerdict::NoRepro),
+            (&stale, failure(&["sut/halted"]), TestVerdict::Untested),
             (&stale, failure(&[stale_read, "sut/panic"]), TestVerdict::Fail),
-            (&stale, Verdict::Pass, TestVerdict::NoRepro),
+            (&stale, Verdict::Pass, TestVerdict::Untested),
             (&pass, Verdict::Pass, TestVerdict::Pass),
             (&pass, failure(&[stale_read]), TestVerdict::Fail),
             (

@@ -4,7 +4,6 @@
 //! interrupted search loses little. The final case is verified in a fresh process, and then
 //! its [guards](squall::internal::guard) are measured.
 
-use std::collections::BTreeSet;
 use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
@@ -13,20 +12,20 @@ use serde_json::json;
 use squall::Sut;
 use squall::internal::guard::{self, Budget};
 use squall::internal::planned_run::PlannedRun;
-use squall::internal::verification::CaseResult;
+use squall::internal::verification::{CaseResult, has_bug};
 use squall::internal::{lookup, recording};
 use squall_report::why::{ExplainTarget, find_violation};
 use squall_scenario::{
-    Case, CaseOrigin, Expectation, KnownFailure, MAX_SCENARIO_BYTES, OTHER_FAILURES, Plan,
-    Scenario, fault_to_json,
+    Case, CaseOrigin, Expectation, MAX_CASE_BYTES, Plan, Scenario, fault_to_json,
 };
+use squall_simulator::RunReport;
 use squall_simulator::shrink::{
     DEFAULT_MAX_EVENTS, RunSize, ShrinkCandidate, ShrinkProgress, ShrinkResult, TRIGGER_PASS,
 };
 use squall_sweep::RunRecord;
 use squall_system::OptionValues;
 use squall_trace::{
-    CheckId, Event, InconclusiveCause, Question, Signature, Tally, TestVerdict, Verdict,
+    CheckId, Event, InconclusiveCause, Signature, Status, TestVerdict, Verdict, Violation,
 };
 
 use crate::context::Context;
@@ -159,7 +158,7 @@ impl FailingRun {
     /// Makes the violation that `target` selects among the run's `events` the one to shrink.
     ///
     /// The search preserves a run's first new violation, so the others become known
-    /// failures. The shrunk case only keeps that entry if it still has one of them.
+    /// failures. The shrunk case only keeps the entries of those that it still has.
     fn select(&mut self, target: &ExplainTarget, events: &[Event]) -> Result<(), CommandError> {
         let (_, selected) = find_violation(events, target).map_err(CommandError::bad_input)?;
         self.signature.clone_from(&selected.signature);
@@ -168,18 +167,9 @@ impl FailingRun {
         let scenario = &mut self.plan.scenario;
         scenario.known_failures.retain(|entry| selected.status.known_as() != Some(&entry.name));
 
-        let violations = events.iter().filter_map(|event| event.kind.violation());
-        let mut others: BTreeSet<_> =
-            violations.map(|other| other.signature.same_failure()).collect();
-        others.remove(&selected.signature.same_failure());
-        if !others.is_empty() {
-            let reason = "The original run also had these failures.";
-            scenario.add_known_failures(vec![KnownFailure::new(
-                OTHER_FAILURES,
-                reason,
-                Vec::from_iter(others),
-            )]);
-        }
+        let expect = std::mem::replace(&mut scenario.expect, Expectation::failure(selected));
+        scenario.tolerate(events.iter().filter_map(|event| event.kind.violation()));
+        scenario.expect = expect;
         Ok(())
     }
 }
@@ -252,7 +242,7 @@ pub(crate) fn shrink_and_save(
 ) -> Result<ShrinkOutput, CommandError> {
     let mut failure = load_failure(source, context)?;
     if let Some(target) = violation {
-        failure.select(target, &traces::read_events(source, context)?)?;
+        failure.select(target, &traces::read_violations(source, context)?)?;
     }
 
     let is_expensive = failure.sut.contract(&failure.plan.scenario).server.is_expensive;
@@ -293,7 +283,9 @@ pub(crate) fn shrink_and_save(
     let extras = extras_directory(if is_file { &path } else { source }, &case);
     let mut page = None;
     if is_file {
-        page = html::save_for_case(&path, &text, &extras, source, context);
+        if shrunk.size[1].events <= recording::MAX_BUFFERED_EVENTS {
+            page = html::save_for_case(&path, &text, &extras, source, context);
+        }
         saved_runs::mark_shrunk(&path);
     }
     let other_failures = save_other_failures(&failure, &shrunk, &extras, source)?;
@@ -390,7 +382,7 @@ fn run_shrink_candidate(
     failure: &FailingRun,
     plan: &Plan,
     observer: &mut dyn FnMut(&Event),
-) -> squall_simulator::RunReport {
+) -> RunReport {
     // A false pass only discards a candidate, so one simulation is enough.
     let mut report = failure.sut.simulate_once(plan, observer).into_unchecked();
 
@@ -444,7 +436,7 @@ fn failure_of_case(source: &Path, context: &Context) -> Result<FailingRun, Comma
 
     // Shrink a new violation if the case has gained one, and otherwise the one that it expects.
     let report = run.run_to_verdict();
-    let violation = report.verdict.violations().first().filter(|_| guard::has_bug(&case, &report));
+    let violation = report.verdict.violations().first().filter(|_| has_bug(&case, &report));
     let Some(signature) = violation.map(|found| found.signature.clone()) else {
         return Err(not_reproduced_error(expected, &case::verdict_label(&report)));
     };
@@ -474,20 +466,38 @@ fn failure_of_trace(source: &Path, context: &Context) -> Result<FailingRun, Comm
 }
 
 /// Converts an intermediate result of shrinking to a case. The case has not been rerun yet, so it
-/// has no recorded trace hash.
+/// has no recorded trace hash, and no wording.
 fn candidate_case(
     failure: &FailingRun,
     title: &str,
     signature: &Signature,
     candidate: &ShrinkCandidate,
 ) -> Case {
-    let expect = Expectation::failure(signature.clone());
+    let signatures = vec![signature.clone().into()];
+    let expect = Expectation { must_fail: true, signatures, wording: None };
     let plan = squall_simulator::build_plan(&candidate.scenario, candidate.seed);
     let run = (candidate.seed, plan.faults.as_slice());
     let recorded = recording::case_recording(&failure.sut, 0, 0);
     let scenario = without_default_options(&failure.sut, &candidate.scenario);
     let case = Case::from_run(title.to_owned(), expect, &scenario, run, recorded);
     Case { origin: failure.origin.clone(), recorded: None, ..case }
+}
+
+/// Narrows a [`candidate_case`] to the wording of its run's first failure, and records that run with the
+/// other failures that it has.
+fn complete_case(case: &mut Case, sut: &Sut) {
+    let run = |case: &Case| PlannedRun::new(sut, &case.scenario, case.seed, &[]).run_to_verdict();
+
+    let mut report = run(case);
+    let mut violations = report.verdict.violations().iter();
+    let expected = violations.find(|found| found.status == Status::Expected);
+    if let Some(wording) = expected.and_then(Violation::wording) {
+        case.scenario.expect.wording = Some(wording);
+        report = run(case);
+    }
+
+    let report = case::list_other_failures(case, sut, report);
+    case::drop_unused_known_failures(case, &report);
 }
 
 /// Adds the guards that the `failure` offers to its shrunk `case`.
@@ -503,7 +513,7 @@ fn with_guards(mut case: Case, failure: &FailingRun) -> Case {
     case.origin_copy.clone_from(&failure.origin_copy);
 
     // The case must remain small enough to be read back, even with a copy of its origin.
-    if case.to_toml().len() > MAX_SCENARIO_BYTES / 10 * 9 {
+    if case.to_toml().len() > MAX_CASE_BYTES / 10 * 9 {
         case.full_run = None;
     }
     case
@@ -533,13 +543,12 @@ fn verified_case(
     let case = candidate_case(failure, &failure.title, &failure.signature, &shrunk.best);
     let (mut case, run) =
         find::parse_case("the shrunk case", case.to_toml().as_bytes(), &[], context)?;
+    complete_case(&mut case, &run.sut);
 
-    let CaseResult { tally, report, .. } = case::run(&case, &run, context)?;
-    let report = case::list_other_failures(&mut case, &run.sut, report);
-    case::drop_unused_known_failures(&mut case, &report);
-
-    // The case now lists the other failures of its run, so they are no longer new.
-    let verdict = Tally { failed: 0, ..tally }.verdict(Question::AsDeclared);
+    let run = PlannedRun::new(&run.sut, &case.scenario, case.seed, &run.overrides);
+    let result = case::run(&case, &run, context)?;
+    let verdict = result.verdict();
+    let CaseResult { report, .. } = result;
     if verdict != TestVerdict::Pass {
         let code = verdict.exit_code();
         let message = format!(
@@ -551,7 +560,7 @@ fn verified_case(
 
     // Use the shrunk run's message as the title, because node names and times may have changed.
     if let squall_trace::Verdict::Fail(found) = &report.verdict
-        && let Some(first) = found.iter().find(|found| found.signature == failure.signature)
+        && let Some(first) = found.iter().find(|found| found.status == Status::Expected)
     {
         case.title = Case::title_from(&first.message);
         case.scenario.description.clone_from(&case.title);
@@ -596,9 +605,7 @@ fn save_other_failures(
 
         let title = format!("{signature}, found while shrinking {}", failure.signature);
         let mut case = candidate_case(failure, &title, signature, candidate);
-        let run = PlannedRun::new(&failure.sut, &case.scenario, case.seed, &[]);
-        let report = case::list_other_failures(&mut case, &run.sut, run.clone().run_to_verdict());
-        case::drop_unused_known_failures(&mut case, &report);
+        complete_case(&mut case, &failure.sut);
 
         write(&to, &case, &[])?;
         written.push((signature.clone(), to));

@@ -1,7 +1,8 @@
 //! Reads saved traces, and reruns them to compare their events with those of this build.
 
 use std::fs::File;
-use std::path::Path;
+use std::io::BufRead;
+use std::path::{Path, PathBuf};
 
 use serde_json::json;
 use squall_scenario::{Case, Expectation};
@@ -9,8 +10,8 @@ use squall_simulator::{Provisional, RunReport, first_divergence};
 use squall_sweep::{Divergence, RunRecord};
 use squall_trace::text::escape_controls;
 use squall_trace::{
-    ChangedInput, LoadedTrace, Question, RunHash, SignaturePattern, Tally, TestVerdict,
-    TraceFooter, TraceHeader, UnknownLine, Violation,
+    ChangedInput, LoadedTrace, Question, RunHash, SignaturePattern, Tally, TestVerdict, TraceError,
+    TraceFooter, TraceHeader, TraceReader, UnknownLine, Violation,
 };
 
 use crate::context::Context;
@@ -25,18 +26,20 @@ use squall::internal::planned_run::PlannedRun;
 use squall::internal::{logging, recording};
 use squall_server::Server;
 use squall_system::diagnostics::{DiagnosticsContext, LogFilter, LogRecord};
-use squall_trace::{Event, Query};
+use squall_trace::{Event, EventKind, Query};
 
-/// A complete trace that has been read and validated.
+/// A complete trace that has been read and validated. It may be far too long to keep in memory, so most
+/// of its events stay in the file.
 pub(crate) struct RecordedRun {
+    path: PathBuf,
     pub(crate) header: TraceHeader,
     pub(crate) run: PlannedRun,
     /// The server that the run tests, if it tests one.
     pub(crate) server: Option<Server>,
     pub(crate) footer: TraceFooter,
-    /// The events that this build can read.
-    pub(crate) events: Vec<Event>,
-    /// The hash of those events. The one in the footer may differ if another build wrote it.
+    /// The violations, and the starts of the operator's programs.
+    pub(crate) landmarks: Vec<Event>,
+    /// The hash of the events that this build can read. The one in the footer may differ if another build wrote it.
     pub(crate) hash: u64,
 }
 
@@ -49,8 +52,11 @@ impl RecordedRun {
     /// Returns the violation that names the recorded verdict, if the run failed.
     pub(crate) fn first_violation(&self) -> Option<&Violation> {
         self.footer.signature.as_ref()?;
-        let violations = self.events.iter().filter_map(|event| event.kind.violation());
-        violations.min_by_key(|violation| violation.precedence())
+        self.violations().min_by_key(|violation| violation.precedence())
+    }
+
+    fn violations(&self) -> impl Iterator<Item = &Violation> {
+        self.landmarks.iter().filter_map(|event| event.kind.violation())
     }
 
     /// Drops the run's known failures if it has no other violation, so that a case can be about one.
@@ -65,7 +71,7 @@ impl RecordedRun {
     pub(crate) fn failure_case(&self, context: &Context) -> Option<Case> {
         // Expect the first violation, and allow the others that no known failure covers.
         let first = self.first_violation()?;
-        let expect = Expectation::failure(first.signature.clone());
+        let expect = Expectation::failure(first);
 
         let plan = &self.run.plan;
         let title = Case::title_from(&first.message);
@@ -77,7 +83,7 @@ impl RecordedRun {
 
         // If the failure is a known one, its entry would make it count as another bug.
         case.scenario.known_failures.retain(|entry| first.status.known_as() != Some(&entry.name));
-        case::tolerate(&mut case, self.events.iter().filter_map(|event| event.kind.violation()));
+        case.scenario.tolerate(self.violations());
         Some(case)
     }
 
@@ -146,9 +152,14 @@ impl RecordedRun {
         text
     }
 
+    /// Returns whether a run matches the recording except that its panic is on a different source line,
+    /// as happens after adding a print statement.
     pub(crate) fn has_panic_moved(&self, report: &RunReport) -> bool {
-        let recorded = self.footer.signature.clone().map(SignaturePattern::from);
-        has_panic_moved(recorded.as_ref(), self.footer.events, report)
+        let was = self.footer.signature.clone().map(SignaturePattern::from);
+        let (Some(was), Some(now)) = (was, report.verdict.signature()) else { return false };
+        self.footer.events == report.events
+            && !was.matches(&now)
+            && was.panic_on_any_line().is_some_and(|pattern| pattern.matches(&now))
     }
 }
 
@@ -200,18 +211,61 @@ pub(crate) fn record_again(path: &Path, context: &Context) -> Result<bool, Comma
 
 /// Reads a trace for replay. Fails if it is invalid or truncated.
 pub(crate) fn read(path: &Path, context: &Context) -> Result<RecordedRun, CommandError> {
-    let (LoadedTrace { header, events, footer, .. }, lines) = load(open(path)?, path)?;
+    let mut reader = open_reader(path)?;
+    let mut hash = RunHash::new();
+    let mut first_unknown = None;
+    let mut unknown_count = 0;
+    let trace = reader.read_selected(|line| {
+        if let Some(unknown) = &line.unknown {
+            unknown_count += 1;
+            first_unknown.get_or_insert_with(|| unknown.clone());
+        }
+
+        let Some(event) = &line.event else { return false };
+        hash.update(event);
+        matches!(event.kind, EventKind::Violation { .. } | EventKind::ProgramStart { .. })
+    });
+    let LoadedTrace { header, events, footer, .. } =
+        trace.map_err(|error| invalid(path, &error))?;
+    warn_of_unknown_lines(first_unknown.as_deref(), unknown_count);
     let (run, server) = find::recorded_run(path, &header, context)?;
 
     let footer = footer.ok_or_else(|| {
         let name = path.display();
-        let line = lines + 1;
+        let line = reader.line_count() + 1;
         CommandError::bad_input(format!(
             "{name}: line {line}: the trace is truncated (its footer is missing)"
         ))
     })?;
-    let hash = RunHash::of(&events).value();
-    Ok(RecordedRun { header, run, server, footer, events, hash })
+    let path = path.to_owned();
+    Ok(RecordedRun { path, header, run, server, footer, landmarks: events, hash: hash.value() })
+}
+
+/// Reads only the events of a trace for which `is_wanted` returns `true`.
+pub(crate) fn read_selected(
+    path: &Path,
+    is_wanted: impl Fn(&Event) -> bool,
+) -> Result<Vec<Event>, CommandError> {
+    let trace =
+        open_reader(path)?.read_selected(|line| line.event.as_ref().is_some_and(&is_wanted));
+    trace.map(|trace| trace.events).map_err(|error| invalid(path, &error))
+}
+
+/// Reads the violation events of a trace of any length, or runs a case to produce them.
+pub(crate) fn read_violations(path: &Path, context: &Context) -> Result<Vec<Event>, CommandError> {
+    let is_violation = |event: &Event| event.kind.violation().is_some();
+    if find::is_case(path)? {
+        return Ok(read_events(path, context)?.into_iter().filter(is_violation).collect());
+    }
+    read_selected(path, is_violation)
+}
+
+fn open_reader(path: &Path) -> Result<TraceReader<Box<dyn BufRead>>, CommandError> {
+    squall_trace::open_trace(open(path)?).map_err(|error| invalid(path, &error))
+}
+
+fn invalid(path: &Path, error: &TraceError) -> CommandError {
+    CommandError::bad_input(format!("{}: {error}", path.display()))
 }
 
 fn open(path: &Path) -> Result<File, CommandError> {
@@ -219,17 +273,13 @@ fn open(path: &Path) -> Result<File, CommandError> {
     File::open(path).map_err(|error| CommandError::bad_input(unreadable(error)))
 }
 
-/// Reads the trace in `input`. Also returns the number of its complete lines.
-pub(crate) fn load(
-    input: impl std::io::Read,
-    path: &Path,
-) -> Result<(LoadedTrace, u64), CommandError> {
-    let invalid = |error| CommandError::bad_input(format!("{}: {error}", path.display()));
-    let mut reader = squall_trace::open_trace(input).map_err(invalid)?;
-    let trace = reader.read_all().map_err(invalid)?;
+/// Reads the whole trace in `input`.
+pub(crate) fn load(input: impl std::io::Read, path: &Path) -> Result<LoadedTrace, CommandError> {
+    let trace = squall_trace::open_trace(input).and_then(|mut reader| reader.read_all());
+    let trace = trace.map_err(|error| invalid(path, &error))?;
 
     warn_of_unknown_lines(trace.unknown.first(), trace.unknown.len());
-    Ok((trace, reader.line_count()))
+    Ok(trace)
 }
 
 /// Warns that a trace has `count` lines that this build doesn't know, if it has a `first` one.
@@ -240,11 +290,14 @@ fn warn_of_unknown_lines(first: Option<&UnknownLine>, count: usize) {
 }
 
 /// Simulates the recorded plan, and returns the result with its first difference from the trace.
-pub(crate) fn replay(recorded: &RecordedRun) -> (Provisional, Option<Divergence>) {
-    let mut events = recorded.events.iter().cloned();
+pub(crate) fn replay(
+    recorded: &RecordedRun,
+) -> Result<(Provisional, Option<Divergence>), CommandError> {
+    let lines = open_reader(&recorded.path)?.map_while(Result::ok);
+    let mut events = lines.filter_map(|line| line.event);
     let (result, difference) = replay_session(recorded)
         .scope(|| first_divergence(&mut events, |observer| recorded.run.simulate_once(observer)));
-    (result, difference.map(record::divergence))
+    Ok((result, difference.map(record::divergence)))
 }
 
 /// Returns the session in which a replay reports as much as the recording did. For a server, that
@@ -284,7 +337,7 @@ pub(crate) fn judge<'a>(
     // A known failure with the same signature doesn't reproduce a new one.
     let is_same_failure = match (recorded.first_violation(), report.verdict.violations().first()) {
         (Some(was), Some(now)) => {
-            was.signature.same_failure().matches(&now.signature)
+            Expectation::failure(was).is_about(&now.signature, &now.message)
                 && was.status.known_as() == now.status.known_as()
         }
         _ => false,
@@ -299,22 +352,6 @@ pub(crate) fn judge<'a>(
         tally.not_reproduced = u64::from(!is_same_failure && !recorded.has_panic_moved(&report));
     }
     Ok(ReplayResult { tally, recorded, run, report, difference })
-}
-
-/// Returns whether a run matches its recording except that its panic is on a different source line,
-/// as happens after adding a print statement.
-///
-/// `recorded` is the signature of the recorded panic, and `events` is the recorded number of
-/// events.
-pub(crate) fn has_panic_moved(
-    recorded: Option<&SignaturePattern>,
-    events: u64,
-    report: &RunReport,
-) -> bool {
-    let (Some(was), Some(now)) = (recorded, report.verdict.signature()) else { return false };
-    events == report.events
-        && !was.matches(&now)
-        && was.panic_on_any_line().is_some_and(|pattern| pattern.matches(&now))
 }
 
 /// The lines of a trace between its header and its footer, or a selection of them.
@@ -338,7 +375,15 @@ pub(crate) fn read_with_logs(
     filter: Option<&LogFilter>,
     context: &Context,
 ) -> Result<TraceLines, CommandError> {
-    let name = path.display();
+    read_unless_too_large(path, filter, context)?.map_err(|too_large| invalid(path, &too_large))
+}
+
+/// Like [`read_with_logs`], but leaves it to the caller to deal with a trace that is too large.
+pub(crate) fn read_unless_too_large(
+    path: &Path,
+    filter: Option<&LogFilter>,
+    context: &Context,
+) -> Result<Result<TraceLines, TraceError>, CommandError> {
     if find::is_case(path)? {
         let (_, mut run) = find::load_case(path, context)?;
         let examined = run.run_to_verdict_with(|run| {
@@ -350,17 +395,26 @@ pub(crate) fn read_with_logs(
             let logs = records.try_iter().collect();
             Ok((result, TraceLines { events, logs, unknown: Vec::new() }))
         });
-        return examined.map(|(_, lines)| lines);
+        return examined.map(|(_, lines)| Ok(lines));
     }
 
-    let (mut trace, lines) = load(open(path)?, path)?;
+    let mut reader = open_reader(path)?;
+    let mut trace = match reader.read_all() {
+        Ok(trace) => trace,
+        Err(error) if error.is_too_large => return Ok(Err(error)),
+        Err(error) => return Err(invalid(path, &error)),
+    };
+
+    warn_of_unknown_lines(trace.unknown.first(), trace.unknown.len());
     if trace.footer.is_none() {
+        let name = path.display();
+        let lines = reader.line_count();
         output::eprint_line(&format!("warning: {name} is truncated after line {lines}"));
     }
     if let Some(filter) = filter {
         select_logs(&mut trace, filter, path, context);
     }
-    Ok(TraceLines { events: trace.events, logs: trace.logs, unknown: trace.unknown })
+    Ok(Ok(TraceLines { events: trace.events, logs: trace.logs, unknown: trace.unknown }))
 }
 
 /// Reads the lines of a trace that match `query`. Stops soon after it has `limit` of them, and leaves
@@ -371,14 +425,13 @@ pub(crate) fn read_matches(
     limit: usize,
 ) -> Result<TraceLines, CommandError> {
     let name = path.display();
-    let invalid = |error| CommandError::bad_input(format!("{name}: {error}"));
-    let mut reader = squall_trace::open_trace(open(path)?).map_err(invalid)?;
+    let mut reader = open_reader(path)?;
 
     let mut found = TraceLines::default();
     let mut first_unknown = None;
     let mut unknown_count = 0;
     for line in &mut reader {
-        let line = line.map_err(invalid)?;
+        let line = line.map_err(|error| invalid(path, &error))?;
         found.logs.extend(line.log.filter(|record| query.matches_log(record)));
 
         let is_event = line.event.is_some();

@@ -68,7 +68,7 @@ pub(crate) fn from_trace(
     log: Option<&LogFilter>,
     context: &Context,
 ) -> Result<ReportInput, CommandError> {
-    let mut recording = traces::load(input, path)?.0;
+    let mut recording = traces::load(input, path)?;
     if let Some(filter) = log {
         traces::select_logs(&mut recording, filter, path, context);
     }
@@ -93,7 +93,7 @@ pub(crate) fn from_case(
     let trace = traces::record_case(&path.display().to_string(), bytes, context)?;
     let commands =
         SuggestedCommands { reproduce: command("run", path), inspect: command("inspect", path) };
-    Ok(ReportInput::from_trace(traces::load(&*trace, path)?.0, commands))
+    Ok(ReportInput::from_trace(traces::load(&*trace, path)?, commands))
 }
 
 fn command(name: &str, path: &Path) -> String {

@@ -7,7 +7,7 @@ use std::path::{Path, PathBuf};
 use squall::internal::guard::Sample;
 use squall::internal::{lookup, recording};
 use squall_scenario::{Case, Scenario};
-use squall_sweep::{MergeScope, RecordSet};
+use squall_sweep::{MergeScope, RecordSet, Seeds};
 
 use crate::input::trust::open_regular;
 use crate::storage::{sweep_store, sweep_traces};
@@ -38,11 +38,21 @@ pub(crate) fn results_directory(file: &Path) -> Option<&Path> {
 
 /// Returns the scenario that a sweep has run, and how many of its other seeds had the bug of `case`.
 /// Returns `None` unless `trace`, which the case was made from, is among the results of a sweep.
-pub(crate) fn swept_origin(trace: &Path, case: &Case) -> Option<(Scenario, Sample)> {
+///
+/// There is no sample if the sweep has run a list of seeds. Somebody has chosen those, most likely
+/// because they fail, so they say nothing about the rate.
+pub(crate) fn swept_origin(trace: &Path, case: &Case) -> Option<(Scenario, Option<Sample>)> {
     let source = source_of(trace);
     let directory = results_directory(source.as_deref().unwrap_or(trace))?;
     let manifest =
         sweep_store::read_manifest_file(&directory.join(sweep_store::MANIFEST_FILE)).ok()?;
+    let name = &case.scenario.name;
+    let scenario =
+        manifest.scenarios.iter().find(|scenario| scenario.name == *name)?.parse().ok()?;
+    if let Seeds::List(_) = manifest.seeds {
+        return Some((scenario, None));
+    }
+
     let mut records = RecordSet::new(&manifest);
     sweep_store::load(directory, &mut records).ok()?;
 
@@ -51,12 +61,13 @@ pub(crate) fn swept_origin(trace: &Path, case: &Case) -> Option<(Scenario, Sampl
     let summary = squall_sweep::merge_records(&records, &scope, &|_| false);
 
     // A run can have several signatures of the same bug.
-    let name = &case.scenario.name;
     let mut failed = BTreeSet::new();
-    for group in &summary.signatures {
-        if group.status.known_as().is_none() && case.scenario.expect.is_about(&group.sig) {
-            let runs = group.messages.iter().flat_map(|message| &message.runs);
-            failed.extend(runs.filter(|run| run.scenario == *name).map(|run| run.seed));
+    for group in summary.signatures.iter().filter(|group| group.status.known_as().is_none()) {
+        for similar in &group.messages {
+            if case.scenario.expect.is_about(&group.sig, &similar.message) {
+                let runs = similar.runs.iter().filter(|run| run.scenario == *name);
+                failed.extend(runs.map(|run| run.seed));
+            }
         }
     }
 
@@ -66,6 +77,5 @@ pub(crate) fn swept_origin(trace: &Path, case: &Case) -> Option<(Scenario, Sampl
     // The saved seed was chosen because it has failed, so it says nothing about the rate.
     let saved = u64::from(failed.remove(&case.seed));
     let sample = Sample { failed: failed.len() as u64, seeds: totals.run - saved, events };
-    let scenario = manifest.scenarios.iter().find(|scenario| scenario.name == *name)?;
-    Some((scenario.parse().ok()?, sample))
+    Some((scenario, Some(sample)))
 }

@@ -4,13 +4,15 @@
 use std::fs::{self, File};
 use std::io::{self, Write};
 use std::path::{Path, PathBuf};
+use std::sync::Once;
 
 use squall_scenario::{Case, CaseOrigin, Expectation, KnownFailure};
-use squall_trace::{TestVerdict, Violation};
+use squall_trace::Violation;
 
-use super::{MAX_EVENTS_VARIABLE, Selection, printable};
+use super::{MAX_EVENTS_VARIABLE, Selection, orphans, printable};
 use crate::internal::guard::{self, Budget};
 use crate::internal::planned_run::PlannedRun;
+use crate::internal::verification::{Outcome, has_bug};
 use crate::internal::{lookup, recording};
 use crate::{Error, Scenario, Simulation, SimulationReport, Sut};
 
@@ -27,7 +29,7 @@ const KNOWN_FAILURES: &str = "known-failures.toml";
 ///
 /// Each case is verified as by `squall corpus verify`, with the entries of `known-failures.toml` if the
 /// package has that file, and within the limit that [`Simulation::check`] describes. A case that needs
-/// more seeds than that is reported as `UNTESTED` on stderr. The cases of other systems are skipped.
+/// more seeds than that, or whose guard can no longer show its bug, is reported as `UNTESTED` on stderr. The cases of other systems are skipped.
 ///
 /// # Examples
 ///
@@ -38,7 +40,7 @@ const KNOWN_FAILURES: &str = "known-failures.toml";
 ///
 /// # Panics
 ///
-/// Panics if a case fails, is inconclusive or is invalid.
+/// Panics if a case fails, is inconclusive or is invalid, or if none of its seeds could have shown its bug.
 #[track_caller]
 pub fn test_corpus(sut: Sut) {
     let selection = Selection::from_environment(0..1);
@@ -56,14 +58,20 @@ fn check_corpus(sut: &Sut, selection: &Selection) -> Result<(), String> {
             .map_err(|problems| Error::invalid_scenario(problems).to_string())?;
     }
 
-    for (path, mut case) in load_cases(sut, &selection.root().join(CORPUS_CASES))? {
+    let directory = selection.root().join(CORPUS_CASES);
+    for (path, mut case) in
+        load_cases(sut, &directory, |warning| eprintln!("{}", printable(warning)))?
+    {
         case.scenario.add_other_bugs(known_failures.clone());
         let runs = selection.root().join(recording::RUNS_DIRECTORY);
         let simulation = Simulation::new(sut.clone(), path.as_path()).artifact_dir(runs);
-        match simulation.check_case(&case, &selection.name_of(&path), selection) {
-            Ok(()) => {}
-            Err(failure) if failure.has_too_few_seeds => announce(&failure.message),
-            Err(failure) => return Err(failure.message),
+        let Err(failure) = simulation.check_case(&case, &selection.name_of(&path), selection)
+        else {
+            continue;
+        };
+        match failure.outcome {
+            Some(Outcome::TooFewSeeds | Outcome::BlindGuard(_)) => announce(&failure.message),
+            _ => return Err(failure.message),
         }
     }
     Ok(())
@@ -84,13 +92,16 @@ impl Simulation {
             return Ok(());
         }
 
-        for (path, mut case) in load_cases(&self.sut, &directory)? {
+        static ORPHANS: Once = Once::new();
+        ORPHANS.call_once(|| announce_orphans(selection));
+
+        for (path, mut case) in load_cases(&self.sut, &directory, announce)? {
             case.scenario.add_known_failures(scenario.known_failures.clone());
             let name = selection.name_of(&path);
             let simulation =
                 Simulation::new(self.sut.clone(), path.as_path()).artifact_dir(&self.artifact_dir);
             let Err(failure) = simulation.check_case(&case, &name, selection) else { continue };
-            if failure.verdict != TestVerdict::Fail {
+            if !matches!(failure.outcome, Some(Outcome::Regressed | Outcome::OtherFailure(_))) {
                 announce(&failure.message);
                 continue;
             }
@@ -100,7 +111,10 @@ impl Simulation {
             if let Some(report) = failure.report {
                 message += &self.save_case(scenario, &report, false, selection);
             }
-            return Err(format!("{message}\n\nIf the test itself was wrong, delete {name}."));
+            if failure.outcome == Some(Outcome::Regressed) {
+                message += &format!("\n\nIf the test itself was wrong, delete {name}.");
+            }
+            return Err(message);
         }
         Ok(())
     }
@@ -108,8 +122,8 @@ impl Simulation {
     /// Saves a case for the first new violation in `report`, unless there is a reason not to. Returns
     /// the lines to append to the failure's message.
     ///
-    /// Different bugs can have one signature. If the saved cases `have_passed`, the failure is therefore
-    /// new, and otherwise only if none of them is about its signature.
+    /// Different bugs can have one identity. If the saved cases `have_passed`, the failure is therefore
+    /// new, and otherwise only if none of them is about it.
     pub(super) fn save_case(
         &self,
         scenario: &Scenario,
@@ -125,13 +139,16 @@ impl Simulation {
             return String::new();
         }
 
-        let name = format!("{}-{}-{}", scenario.name, violation.signature.kind(), report.seed());
-        let path = directory.join(format!("{}.case.toml", file_name(&name)));
-        let saved = load_cases(&self.sut, &directory).unwrap_or_default();
-        let is_covered = saved.iter().any(|(_, case)| may_be_about(case, violation));
-        if path.exists() || is_covered && !have_passed {
+        let mut saved = load_cases(&self.sut, &directory, |_| {}).unwrap_or_default();
+        saved.retain(|(_, case)| may_be_about(case, violation));
+        let has_same_seed = saved.iter().any(|(_, case)| case.seed == report.seed());
+        if has_same_seed || !saved.is_empty() && !have_passed {
             return String::new();
         }
+
+        let stem = format!("{}-{}-{}", scenario.name, violation.signature.kind(), report.seed());
+        let mut paths = lookup::case_paths(&directory, file_name(&stem));
+        let path = paths.find(|path| !path.exists()).expect("there are enough numbers");
 
         // The measurement takes a while, and another seed may even hang.
         let test = selection.test.as_deref().unwrap_or_default();
@@ -158,8 +175,7 @@ impl Simulation {
         violation: &Violation,
         selection: &Selection,
     ) -> io::Result<(Case, String)> {
-        let expect =
-            Expectation { must_fail: false, signatures: vec![violation.signature.clone().into()] };
+        let expect = Expectation { must_fail: false, ..Expectation::failure(violation) };
         let title = Case::title_from(&violation.message);
 
         // The test passes its current known failures to the case, so the file has none.
@@ -180,7 +196,7 @@ impl Simulation {
             read.map_err(|problems| io::Error::other(Error::invalid_scenario(problems)))?;
         let mut saved = PlannedRun::new(&self.sut, &case.scenario, case.seed, &[]);
         saved.plan.scenario.add_known_failures(scenario.known_failures.clone());
-        if !guard::has_bug(&case, &saved.clone().run_to_verdict()) {
+        if !has_bug(&case, &saved.clone().run_to_verdict()) {
             return Err(io::Error::other("the failure doesn't repeat"));
         }
 
@@ -211,7 +227,7 @@ impl Selection {
 
     /// Returns the directory of the current test's cases, if the test has a name.
     fn case_directory(&self) -> Option<PathBuf> {
-        Some(self.root().join(TEST_CASES).join(file_name(&self.test.as_ref()?.replace("::", "-"))))
+        Some(self.root().join(TEST_CASES).join(directory_name(self.test.as_ref()?)))
     }
 
     /// Returns a path in the package as messages show it.
@@ -222,27 +238,38 @@ impl Selection {
 
 /// Returns `true` if `violation` may be the bug of `case`. Any edit can move a panic to another line.
 fn may_be_about(case: &Case, violation: &Violation) -> bool {
+    let Violation { signature, message, .. } = violation;
     let expect = &case.scenario.expect;
     let mut panics = expect.signatures.iter().filter_map(|bug| bug.panic_on_any_line());
-    expect.is_about(&violation.signature) || panics.any(|panic| panic.matches(&violation.signature))
+    expect.is_about(signature, message)
+        || panics.any(|panic| panic.matches(signature)) && expect.has_wording_of(signature, message)
 }
 
-/// Reads the cases in `directory` that belong to `sut`, in the order of their names.
-fn load_cases(sut: &Sut, directory: &Path) -> Result<Vec<(PathBuf, Case)>, String> {
+/// Names the directories whose cases no test runs.
+fn announce_orphans(selection: &Selection) {
+    let Some(package) = &selection.package else { return };
+    for directory in orphans::find(package, &package.join(TEST_CASES), orphans::list_tests) {
+        announce(&format!(
+            "warning: no test runs the cases in {}; if you have renamed the test, rename that \
+             directory too",
+            selection.name_of(&directory)
+        ));
+    }
+}
+
+/// Reads the cases in `directory` that belong to `sut`, in the order of their names. Passes a
+/// warning about each of the others to `warn`.
+fn load_cases(sut: &Sut, directory: &Path, warn: fn(&str)) -> Result<Vec<(PathBuf, Case)>, String> {
     let mut cases = Vec::new();
-    for path in lookup::scenario_files_in(directory) {
-        if !squall_scenario::is_case_file(&path.to_string_lossy(), &[]) {
-            continue;
-        }
+    for path in
+        lookup::entries_of(directory).into_iter().filter(|path| lookup::is_stored_case(path))
+    {
         match Simulation::new(sut.clone(), path.as_path()).load() {
             Ok((scenario, case)) => {
                 cases.extend(case.map(|case| (path, Case { scenario, ..case })))
             }
             Err(error @ Error::WrongSystem { .. }) => {
-                eprintln!(
-                    "{}",
-                    printable(&format!("warning: skipping {}: {error}", path.display()))
-                );
+                warn(&format!("warning: skipping {}: {error}", path.display()));
             }
             Err(error) => return Err(format!("cannot run {}: {error}", path.display())),
         }
@@ -256,6 +283,11 @@ fn write_new(path: &Path, text: &str) -> io::Result<()> {
     File::create_new(path)?.write_all(text.as_bytes()).inspect_err(|_| {
         let _ = fs::remove_file(path);
     })
+}
+
+/// Returns the name of the directory for the cases of a `test`, such as `store::works`.
+pub(super) fn directory_name(test: &str) -> String {
+    file_name(&test.replace("::", "-"))
 }
 
 fn file_name(text: &str) -> String {

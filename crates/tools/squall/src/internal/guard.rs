@@ -8,16 +8,17 @@
 //!
 //! All costs are in events, so that every machine makes the same choice.
 
-use std::collections::BTreeSet;
-
 use squall_scenario::{
-    Case, CaseOrigin, Expectation, FailureRate, GuardKind, KnownFailure, OTHER_FAILURES, Scenario,
+    Case, CaseOrigin, Expectation, FailureRate, GuardKind, KnownFailure, Scenario,
 };
-use squall_simulator::{RunReport, shrink};
-use squall_trace::{CheckId, Exemption};
+use squall_simulator::{EffectivePlan, RunReport, UnsupportedFeature, shrink};
+use squall_system::RestartContract;
+use squall_trace::{CheckId, FaultKind};
 
+use crate::Sut;
 use crate::internal::lookup::ScenarioFile;
 use crate::internal::planned_run::PlannedRun;
+use crate::internal::verification::has_bug;
 
 /// The number of failures that a bug should cause in the seeds that verify its case. All of them then
 /// pass by luck less than once in a hundred times.
@@ -31,6 +32,9 @@ pub const SLOW_BUDGET: u64 = 500_000;
 
 /// The scenario that stands in for an origin that can't be found.
 pub(crate) const DEFAULT_ORIGIN: &str = "swarm";
+
+/// The name under which the power failure at the end of a run is [`Unsupported`].
+pub(crate) const FINAL_POWER_FAILURE: &str = "limits.final-power-failure";
 
 /// A function that reads the scenario of an origin.
 pub type LoadOrigin<'a> = &'a dyn Fn(&CaseOrigin) -> Result<Scenario, String>;
@@ -126,7 +130,7 @@ impl Guard {
         let mut scenario = aim(scenario, &case.scenario.expect);
 
         // The case decides whether the failures that came with its bug are tolerated.
-        scenario.known_failures.retain(|entry| entry.name != OTHER_FAILURES);
+        scenario.known_failures.retain(|entry| !entry.is_seen_with_bug());
         scenario.required_coverage.clear();
         scenario.sut.clone_from(&case.scenario.sut);
         scenario.injected_bug.clone_from(&case.scenario.injected_bug);
@@ -182,11 +186,40 @@ pub(crate) fn find_origin(case: &Case, saved: &PlannedRun) -> Result<CaseOrigin,
     Err(CaseOrigin { scenario: DEFAULT_ORIGIN.to_owned(), ..origin })
 }
 
-/// Returns `true` if a run has a failure that `case` expects, or had before its fix.
-pub fn has_bug(case: &Case, report: &RunReport) -> bool {
-    report.verdict.violations().iter().any(|found| {
-        found.status.known_as().is_none() && case.scenario.expect.is_about(&found.signature)
-    })
+/// A setting or a fault of a case that a system doesn't support.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Unsupported {
+    /// The scenario key, the kind of fault, or the ID of one fault.
+    pub(crate) name: String,
+    /// The kind of the fault, if the name is its ID.
+    pub(crate) fault: Option<FaultKind>,
+    /// A clause about the system that can follow "because".
+    pub(crate) reason: &'static str,
+}
+
+/// Returns the parts of the saved run of `case` that `sut` doesn't support, starting with the faults.
+pub(crate) fn unsupported(case: &Case, sut: &Sut) -> Vec<Unsupported> {
+    let plan = squall_simulator::build_plan(&case.scenario, case.seed);
+    let contract = sut.contract(&plan.scenario);
+    let effective = EffectivePlan::new(&plan, contract);
+
+    let mut parts = Vec::new();
+    for (number, planned) in (1..).zip(&plan.faults) {
+        if let Some(reason) = effective.skip_reason(number) {
+            let fault = Some(planned.fault.kind());
+            parts.push(Unsupported { name: planned.id.clone(), fault, reason });
+        }
+    }
+    for UnsupportedFeature { item, reason } in effective.unsupported.into_keys() {
+        parts.push(Unsupported { name: item.into_owned(), fault: None, reason });
+    }
+
+    // Even a run without faults ends with a power failure.
+    if plan.scenario.limits.final_power_failure && contract.restart == RestartContract::Volatile {
+        let name = FINAL_POWER_FAILURE.to_owned();
+        parts.push(Unsupported { name, fault: None, reason: "its nodes cannot restart" });
+    }
+    parts
 }
 
 /// Returns the number of faults that have started, and are not known to have had no effect.
@@ -234,13 +267,11 @@ struct Candidate {
     sample: Sample,
     /// The fewest actions in a run that had the bug.
     actions: Option<u64>,
-    exemptions: BTreeSet<Exemption>,
 }
 
 impl Candidate {
     /// Notes the conditions of a run, so that a later pass can be compared with them.
     fn observe(&mut self, case: &Case, run: &PlannedRun, report: &RunReport) {
-        self.exemptions.extend(report.exemptions().into_keys());
         if !has_bug(case, report) {
             return;
         }
@@ -272,7 +303,7 @@ impl Candidate {
 /// slice goes to the guard that would be best if its next seed failed. The measurement ends as soon as
 /// one has failed often enough, so a case that fails with most seeds is the only one to run.
 ///
-/// `swept` has the results of a sweep of the origin, if there was one. `keep_going` is called before
+/// `swept` has the results of a sweep of the origin, if there was one whose seeds nobody had chosen. `keep_going` is called before
 /// each seed. Returns the sample of the chosen guard, or `None` if no seed has run.
 pub fn measure(
     case: &mut Case,
@@ -299,7 +330,7 @@ pub fn measure(
     let mut candidates = Vec::new();
     for guard in guards {
         let sample = swept.filter(|_| guard.kind == GuardKind::Origin).unwrap_or_default();
-        candidates.push(Candidate { guard, sample, actions: None, exemptions: BTreeSet::new() });
+        candidates.push(Candidate { guard, sample, actions: None });
     }
 
     // Spend the budget, until one guard has failed often enough.
@@ -324,33 +355,23 @@ pub fn measure(
     // A rate that rests on enough failures beats one that may be luck. If no seed has failed, the
     // most general guard wins.
     let measured = candidates.into_iter().filter(|candidate| candidate.sample.seeds > 0);
-    let mut best =
+    let best =
         measured.max_by_key(|best| (best.sample.failed >= enough, best.failures_per_event(0)))?;
 
-    // Some exemptions apply to the final checks, which a run that stops at its violation skips.
-    if best.guard.kind == GuardKind::Case {
-        let mut complete = saved.clone();
-        complete.plan.scenario.limits.stop_on_violation = false;
-        let report = complete.run_to_verdict();
-        best.observe(case, &complete, &report);
-    }
-
     let sample = best.sample;
-    record(case, best, budget);
+    record(case, best, &saved.sut, budget);
     Some(sample)
 }
 
 /// Stores the `best` guard and its failure rate in `case`.
-fn record(case: &mut Case, best: Candidate, budget: Budget) {
-    let Candidate { guard, sample: Sample { failed, seeds, .. }, actions, exemptions } = best;
-    let mut rate = FailureRate { of: Some(guard.kind), failed, seeds, ..FailureRate::default() };
+fn record(case: &mut Case, best: Candidate, sut: &Sut, budget: Budget) {
+    let Candidate { guard, sample: Sample { failed, seeds, .. }, actions } = best;
 
     // The seeds of an origin differ too much to be held to each other's conditions.
-    if guard.kind != GuardKind::Origin {
-        rate.actions = actions.unwrap_or(0);
-        rate.exemptions = exemptions;
-    }
-    case.failure_rate = Some(rate);
+    let actions = actions.filter(|_| guard.kind != GuardKind::Origin).unwrap_or(0);
+    let unsupported = Some(unsupported(case, sut).into_iter().map(|part| part.name).collect());
+    case.failure_rate =
+        Some(FailureRate { of: Some(guard.kind), failed, seeds, actions, unsupported });
 
     // A weak guard keeps the others, for a longer measurement. An origin that is only named may
     // change, so it keeps the full run.

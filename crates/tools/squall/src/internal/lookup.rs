@@ -4,7 +4,7 @@ use std::fs::File;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
-use squall_scenario::MAX_SCENARIO_BYTES;
+use squall_scenario::MAX_CASE_BYTES;
 
 use crate::Error;
 use crate::internal::built_in;
@@ -77,10 +77,10 @@ impl ScenarioFile {
     }
 }
 
-/// Reads a scenario file. An oversized file is truncated to one byte over the limit, which the
-/// parser then rejects.
+/// Reads a scenario or a case. An oversized file is truncated to one byte over the limit for a case,
+/// which the parser then rejects.
 pub fn read(path: &Path) -> Result<Vec<u8>, Error> {
-    read_prefix(path, MAX_SCENARIO_BYTES as u64 + 1)
+    read_prefix(path, MAX_CASE_BYTES as u64 + 1)
 }
 
 /// Reads at most `limit` bytes from the start of a file.
@@ -90,6 +90,15 @@ pub fn read_prefix(path: &Path, limit: u64) -> Result<Vec<u8>, Error> {
         .and_then(|file| file.take(limit).read_to_end(&mut bytes))
         .map_err(|error| Error::Read { path: path.to_owned(), error })?;
     Ok(bytes)
+}
+
+/// Returns `true` if a file in a directory of cases is one. A case may have any name, since
+/// `shrink -o` accepts any, but a note or a schema may quote its first line.
+pub fn is_stored_case(path: &Path) -> bool {
+    let name = path.to_string_lossy();
+    let may_be_case = path.is_file() && !name.ends_with(".md") && !name.ends_with(".schema.json");
+    let start = if may_be_case { read_prefix(path, 4096).unwrap_or_default() } else { Vec::new() };
+    squall_scenario::is_case_file(&name, &start)
 }
 
 /// Returns the file that `name` refers to, either as a path or as a stem in `scenarios` or
@@ -121,15 +130,29 @@ pub fn local_scenario_files() -> Vec<PathBuf> {
 
 /// Lists the scenario files in a directory, sorted by name.
 pub(crate) fn scenario_files_in(directory: &Path) -> Vec<PathBuf> {
-    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
-    let mut files: Vec<PathBuf> = entries
-        .map(|entry| entry.path())
+    entries_of(directory)
+        .into_iter()
         .filter(|path| path.is_file())
         .filter(|path| path.extension().is_some_and(|ext| ext == "toml" || ext == "json"))
         .filter(|path| !path.to_string_lossy().ends_with(".schema.json"))
-        .collect();
-    files.sort();
-    files
+        .collect()
+}
+
+/// Lists a directory, sorted by name. One that can't be read counts as empty.
+pub(crate) fn entries_of(directory: &Path) -> Vec<PathBuf> {
+    let entries = std::fs::read_dir(directory).into_iter().flatten().flatten();
+    let mut paths = Vec::from_iter(entries.map(|entry| entry.path()));
+    paths.sort();
+    paths
+}
+
+/// Returns the paths that a new case may take in `directory`: first its `stem`, and then that with each
+/// number. Several failures of one run have the same stem.
+pub fn case_paths(directory: &Path, stem: String) -> impl Iterator<Item = PathBuf> {
+    (1..).map(move |number| match number {
+        1 => directory.join(format!("{stem}.case.toml")),
+        _ => directory.join(format!("{stem}-{number}.case.toml")),
+    })
 }
 
 pub fn stem(path: &Path) -> String {

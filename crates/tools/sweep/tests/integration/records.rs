@@ -339,7 +339,7 @@ fn every_run_of_a_group_is_listed_under_its_message() {
 fn summarize_expecting(expected: &str) -> SweepSummary {
     let whole = manifest(&["b"], Seeds::Range { first: 0, end: 22 }, 5);
     let signatures = vec![expected.parse().unwrap()];
-    let scenario = planned("b", Expectation { must_fail: true, signatures });
+    let scenario = planned("b", Expectation { must_fail: true, signatures, wording: None });
     let program = BinaryInfo {
         command: "squall".to_owned(),
         version: BuildInfo { squall: "1.2.3".to_owned(), ..BuildInfo::default() },

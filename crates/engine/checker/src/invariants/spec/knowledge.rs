@@ -236,8 +236,10 @@ pub(super) struct Knowledge {
     pub(super) durable_vote: Option<(u64, NodeId, u64)>,
     /// The latest event that changed the node's term or vote in memory.
     pub(super) vote_changed: u64,
-    /// The event of the node's latest successful sync of a file or directory.
+    /// The latest event at which a sync of a file or directory began that has since succeeded.
     pub(super) synced: u64,
+    /// The events at which the syncs in flight began.
+    syncs_in_flight: Vec<u64>,
     /// The node's latest timer event. It is cleared by the first heartbeat that it causes, so that
     /// each round of heartbeats is counted once.
     pub(super) timer: Option<u64>,
@@ -519,6 +521,25 @@ impl Settings {
 }
 
 impl Knowledge {
+    /// Records that a sync has begun in the event `seq`.
+    pub(super) fn begin_sync(&mut self, seq: u64) {
+        self.syncs_in_flight.push(seq);
+    }
+
+    /// Records that a sync has ended in the event `seq`, which has the given `cause`.
+    ///
+    /// A sync only covers the writes from before it began. If several can be in flight, the end of each
+    /// names its beginning as its cause. A node that does nothing during a sync has no such event.
+    pub(super) fn end_sync(&mut self, seq: u64, cause: u64, has_succeeded: bool) {
+        let began = match self.syncs_in_flight.iter().position(|start| *start == cause) {
+            Some(position) => self.syncs_in_flight.remove(position),
+            None => self.syncs_in_flight.pop().unwrap_or(seq),
+        };
+        if has_succeeded {
+            self.synced = self.synced.max(began);
+        }
+    }
+
     /// Clears the knowledge of a node that has restarted. Keeps the last term in which it was
     /// leader, because some systems remain leader across a restart.
     pub(super) fn restart(&mut self, started: Moment) {

@@ -298,9 +298,11 @@ impl Run {
         self.assert_violations(&[signature]);
     }
 
+    /// Checks the signatures of the violations, apart from the repeats that the judge would drop.
     pub(crate) fn assert_violations(&self, signatures: &[&str]) {
-        let found: Vec<String> =
-            self.checker.violations().iter().map(|v| v.signature.to_string()).collect();
+        let mut violations = self.checker.violations().to_vec();
+        violations.dedup_by_key(|found| (found.signature.clone(), found.subject()));
+        let found: Vec<String> = violations.iter().map(|v| v.signature.to_string()).collect();
         assert_eq!(found, signatures);
     }
 

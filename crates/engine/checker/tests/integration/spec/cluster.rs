@@ -201,6 +201,12 @@ impl Cluster {
         self.report(node, RaftEvent::Persisted { term, vote, commit: 0, last_index })
     }
 
+    /// Begins a sync, which the next call of [`sync`](Self::sync) completes.
+    pub(super) fn begin_sync(&mut self, node: NodeId) -> &mut Self {
+        self.event(node, EventKind::SyncStart { node, path: "wal".into() });
+        self
+    }
+
     /// Syncs a file, and reports the node's current state as durable.
     pub(super) fn sync(&mut self, node: NodeId) -> &mut Self {
         let act = EffectKind::Sync;
@@ -314,7 +320,9 @@ impl Cluster {
         let violations =
             self.checker.violations().iter().filter(|found| found.signature.check_name() == "spec");
         let cited = violations.inspect(|found| assert!(found.core.len() > 1, "{found:?}"));
-        cited.map(|found| found.signature.kind()).collect()
+        let mut rules = Vec::from_iter(cited.map(|found| found.signature.kind()));
+        rules.dedup();
+        rules
     }
 
     #[track_caller]

@@ -86,6 +86,13 @@ fn durable_state_has_been_synced() {
 }
 
 #[test]
+fn sync_only_covers_the_writes_before_its_beginning() {
+    led().offer(2, 2).begin_sync(2).sync(2).conforms();
+    led().begin_sync(2).offer(2, 2).sync(2).breaks("sync-skipped");
+    fresh().begin_sync(1).campaign(1, 1, 2).sync(1).breaks("sync-skipped");
+}
+
+#[test]
 fn only_voters_campaign() {
     let pre_vote = request(PreVote, 1, (0, 0));
     fresh().role(4, PreCandidate, 0).send(4, 1, pre_vote).breaks("non-voter-campaigned");

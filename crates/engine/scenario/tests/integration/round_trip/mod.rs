@@ -220,9 +220,10 @@ fn end() -> impl Strategy<Value = (Limits, Expectation)> {
     );
     let expect = prop_oneof![
         Just(Expectation::default()),
-        (vec("[a-z-]{1,9}/([a-z-]{1,9}|\\*)", 1..3), any::<bool>()).prop_map(
-            |(signatures, must_fail)| Expectation {
+        (vec("[a-z-]{1,9}/([a-z-]{1,9}|\\*)", 1..3), any::<bool>(), ".{0,9}").prop_map(
+            |(signatures, must_fail, message)| Expectation {
                 must_fail,
+                wording: (!message.is_empty()).then(|| squall_trace::Wording::of(&message)),
                 signatures: signatures.iter().map(|text| text.parse().unwrap()).collect()
             }
         ),
@@ -349,7 +350,7 @@ proptest! {
             hash: "0123456789ab".to_owned(),
             events: seed >> 1,
         };
-        let expect = Expectation { must_fail: false, signatures: vec!["a/b".parse().unwrap()] };
+        let expect = Expectation { must_fail: false, signatures: vec!["a/b".parse().unwrap()], wording: None };
         // Add a fault that starts as the fault phase ends, as shrinking can produce.
         let last = |fault: &ScriptedFault| ScriptedFault {
             id: "last".to_owned(), at: scenario.limits.duration, optional: false, ..fault.clone()

@@ -5,15 +5,14 @@ use std::collections::BTreeSet;
 use squall_linux::{EndedChild, Exit};
 use squall_simulator::exit::{ExitContext, ExitFacts, Judgment, ProcessFacts, Stage, judge};
 use squall_simulator::operator::ThreadPanic;
-use squall_system::diagnostics::format_truncated;
 use squall_system::{Halt, HaltReason, Nanos};
-use squall_trace::{AppliedExemption, EventKind, Exemption};
+use squall_trace::{AppliedExemption, EventKind, Exemption, Signature, abridge};
 
 use super::machine::{NodeMachine, Phase};
 use crate::runner::deployment::lifecycle::Lifecycle;
 use crate::runner::deployment::readiness::Milestone;
 use crate::runner::output::exit::{is_success, shell_status};
-use crate::runner::output::log_lines::{MAX_EXPLANATION_BYTES, words_of};
+use crate::runner::output::log_lines::{MAX_QUOTED_LETTERS, words_of};
 
 /// Returns the halt for a server's end, and gives the simulator the evidence to judge it.
 pub(super) fn halt_for(machine: &mut NodeMachine, exit: Exit) -> Halt {
@@ -131,17 +130,20 @@ fn judge_child(machine: &mut NodeMachine, child: EndedChild) {
     match judge(exit_facts(machine, &exit, fault, stage, started_at), ExitContext::default()) {
         Judgment::Finished => return,
         Judgment::Exempt(exemption @ Exemption::EarlyChildCrash) => {
-            machine.record().early_child_crashes.insert(exit);
-            exempt(machine, exemption, "a child process crashed before the server listened");
+            machine.record().early_child_crashes.insert(exit.clone());
+            exempt(machine, exemption, &exit, "a child process crashed before the server listened");
         }
         Judgment::Exempt(exemption @ Exemption::DeclaredExit) => {
-            let detail = format!("a child process failed: {}", machine.kernel.explain(exit));
-            exempt(machine, exemption, &detail);
+            let detail =
+                format!("a child process failed: {}", machine.kernel.explain(exit.clone()));
+            exempt(machine, exemption, &exit, &detail);
         }
         _ => return machine.kernel.abort(exit),
     }
 
-    machine.log.borrow_mut().thread_panics.attribute_to_exit(started_at);
+    // The exemption covers the panic with which the child has ended, but no other.
+    let words = machine.log.borrow_mut().last_words(&exit, started_at, machine.kernel.now());
+    machine.log.borrow_mut().thread_panics.drop_last_words(&words);
 
     // An exempt fault must not reflect on a later exit, but a later child's has yet to be judged.
     if fault == machine.kernel.fatal_fault() {
@@ -172,7 +174,7 @@ pub(super) fn report_thread_panics(machine: &NodeMachine, now: Nanos) {
     let panics = machine.log.borrow_mut().thread_panics.take_due(due);
     for output in panics {
         let summary = output.summary();
-        let detail = format_truncated(output.detail(), MAX_EXPLANATION_BYTES);
+        let detail = abridge(&output.detail(), MAX_QUOTED_LETTERS);
 
         // Treat the thread as a worker process that has failed with these words.
         let exit = Exit::Status(1);
@@ -211,13 +213,15 @@ pub(super) fn exempt_failed_join(machine: &mut NodeMachine, exit: &Exit) -> bool
 
     let detail = machine.kernel.explain(exit.clone());
     machine.deployment.report(exit_event(machine, exit, &detail));
-    exempt(machine, Exemption::JoinRetry, &detail);
+    exempt(machine, Exemption::JoinRetry, exit, &detail);
     true
 }
 
-fn exempt(machine: &NodeMachine, exemption: Exemption, detail: &str) {
+fn exempt(machine: &NodeMachine, exemption: Exemption, exit: &Exit, detail: &str) {
     let detail = format!("on n{}, {detail}", machine.id);
-    machine.deployment.report(AppliedExemption::new(exemption, [machine.id], detail).into());
+    let applied = AppliedExemption::new(exemption, [machine.id], detail);
+    let excused = Signature::of_sut("halt", &summarize_exit(machine, exit));
+    machine.deployment.report(applied.excusing(&excused).into());
 }
 
 /// Collects the evidence about the exit of a process that has existed since `started_at`.
@@ -258,12 +262,12 @@ fn with_crash_site(machine: &NodeMachine, summary: String) -> String {
     }
 }
 
-/// Returns the event that names an unexpected exit.
-fn exit_event(machine: &NodeMachine, exit: &Exit, detail: &str) -> EventKind {
+/// Returns the words that tell an unexpected exit from others.
+fn summarize_exit(machine: &NodeMachine, exit: &Exit) -> String {
     let words = machine.log.borrow_mut().signature(machine.kernel.now());
     let last_words = machine.log.borrow_mut().last_words(exit, 0, machine.kernel.now());
     let is_unexplained_abort = last_words.is_unexplained_abort(exit);
-    let summary = match (exit, machine.kernel.fatal_fault(), words) {
+    match (exit, machine.kernel.fatal_fault(), words) {
         (Exit::Endless(_), ..) => "endless-loop".to_owned(),
         (Exit::OutOfMemory(_), ..) => "out-of-memory".to_owned(),
         // Nothing announces a hardware fault, so the last lines don't explain it.
@@ -277,13 +281,16 @@ fn exit_event(machine: &NodeMachine, exit: &Exit, detail: &str) -> EventKind {
         (_, None, Some(words)) => words,
         (Exit::Signal(signal), None, None) => format!("signal-{signal}"),
         (Exit::Status(_) | Exit::Unsupported(_), None, None) => "exit".to_owned(),
-    };
+    }
+}
 
+/// Returns the event that names an unexpected exit.
+fn exit_event(machine: &NodeMachine, exit: &Exit, detail: &str) -> EventKind {
     EventKind::ProgramExit {
         node: machine.id,
         program: "".into(),
         succeeded: false,
-        summary: summary.into(),
+        summary: summarize_exit(machine, exit).into(),
         detail: detail.into(),
     }
 }

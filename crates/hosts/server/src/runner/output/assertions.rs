@@ -2,22 +2,20 @@
 //!
 //! See <https://antithesis.com/docs/using_antithesis/sdk/fallback/assert/>.
 
-use std::cell::RefCell;
-use std::collections::BTreeSet;
-
 use serde::Deserialize;
 use squall_system::NodeId;
 use squall_system::diagnostics::format_truncated;
-use squall_trace::{AppliedExemption, EventKind, Exemption, Wording};
+use squall_trace::{AppliedExemption, EventKind, Exemption, Signature, abridge};
 
 use super::log_lines::non_ascii_words;
 use crate::runner::deployment::Deployment;
 
-/// The number of different results that a run records.
-const MAX_RESULTS: usize = 1 << 14;
+/// The number of different states of coverage points that a run records.
+const MAX_COVERAGE_STATES: usize = 1 << 14;
 
 const MAX_NAME_BYTES: usize = 80;
-const MAX_DETAILS_BYTES: usize = 600;
+const MAX_QUOTED_BYTES: usize = 600;
+const MAX_MESSAGE_LETTERS: usize = 600;
 
 #[derive(Deserialize)]
 struct Line<T> {
@@ -50,8 +48,8 @@ enum AssertionType {
     Reachability,
 }
 
-/// Reports the first occurrence of each violation and of each state of a coverage point. Lines of
-/// other kinds are ignored.
+/// Reports each failure, and the first occurrence of each state of a coverage point. Lines of other
+/// kinds are ignored.
 ///
 /// Programs mark their handling of disk errors as unreachable if they are normally tested without
 /// any. Reaching such code is exempt if the program `reports_disk_error` at that moment.
@@ -80,17 +78,16 @@ pub(crate) fn report(
         AssertionType::Sometimes => (true, hit && condition),
         AssertionType::Reachability if hit && !must_hit && reports_disk_error => {
             let detail = format!("n{node} reached `{name}` after a disk error");
-            deployment.exempt_once(AppliedExemption::new(
-                Exemption::DiskErrorAssertion,
-                [node],
-                detail,
-            ));
+            deployment.count_output(&detail);
+            let applied = AppliedExemption::new(Exemption::DiskErrorAssertion, [node], detail);
+            deployment.report(applied.excusing(&Signature::of_sut("assertion", &name)).into());
             return Ok(());
         }
         AssertionType::Reachability => (must_hit, hit),
     };
     if is_coverage {
-        if is_first(&deployment.coverage_points, (name.clone(), is_notable)) {
+        let mut states = deployment.coverage_points.borrow_mut();
+        if states.len() < MAX_COVERAGE_STATES && states.insert((name.clone(), is_notable)) {
             deployment.report(EventKind::Sometimes {
                 node,
                 name: name.into(),
@@ -116,27 +113,29 @@ fn details_of(line: &str) -> Option<serde_json::Value> {
 
 /// Explains why a run can't go on after a line for which [`report`] has failed.
 pub(crate) fn describe_invalid_line(line: &str, error: &serde_json::Error) -> String {
-    let line = format_truncated(line.trim_end(), MAX_DETAILS_BYTES);
+    let line = format_truncated(line.trim_end(), MAX_QUOTED_BYTES);
     format!(
         "the program wrote an invalid line to $ANTITHESIS_SDK_LOCAL_OUTPUT ({error}): `{line}`; \
          write one JSON object per line, or a failed assertion could go unnoticed"
     )
 }
 
-/// Reports that the assertion with this `title` has failed on `node`, unless it has failed before.
+/// Reports that the assertion with this `title` has failed on `node`.
 pub(crate) fn report_failure(deployment: &Deployment, node: NodeId, title: &str, text: &str) {
+    // If the name has lost letters of the title, the message must tell the failure from others.
     let name = name_of(title);
-    if is_first(&deployment.failed_assertions, (name.clone(), Wording::of(title))) {
-        let message = format_truncated(text, MAX_DETAILS_BYTES).into();
-        deployment.report(EventKind::AssertionFailed { node, name: name.into(), message });
-    }
-}
+    let letters = |text: &str| text.chars().filter(|c| c.is_alphabetic()).count();
+    let message = match letters(&name) < letters(title) && !text.contains(title) {
+        true => abridge(&format!("{title}: {text}"), MAX_MESSAGE_LETTERS),
+        false => abridge(text, MAX_MESSAGE_LETTERS),
+    };
 
-/// Adds a result to the `known` ones of its kind, and returns whether it is new. Failures have a set of their
-/// own, so that no flood of coverage points can crowd them out.
-fn is_first<T: Ord>(known: &RefCell<BTreeSet<T>>, result: T) -> bool {
-    let mut known = known.borrow_mut();
-    known.len() < MAX_RESULTS && known.insert(result)
+    deployment.count_output(&message);
+    deployment.report(EventKind::AssertionFailed {
+        node,
+        name: name.into(),
+        message: message.into(),
+    });
 }
 
 /// Converts a message to lowercase words with hyphens between them.

@@ -33,7 +33,7 @@ use serde_json::{Map, Value};
 use squall_subprocess::parse_raft_event;
 use squall_system::RaftEventKind::{Append, Apply, Commit};
 use squall_system::{Halt, NodeId, NodeSet, RaftEvent, Role};
-use squall_trace::{AppliedExemption, EventKind, Exemption};
+use squall_trace::{AppliedExemption, EventKind, Exemption, state};
 
 use super::assertions;
 use super::own_ids::{Translation, text_of};
@@ -152,6 +152,10 @@ impl EventStream {
         if let Some((kind, Value::Object(fields))) = event.and_then(|event| event.iter_mut().next())
             && fields.contains_key("state")
         {
+            if let Value::Object(tables) = &fields["state"] {
+                self.deployment.config.declared_locations.borrow_mut().extend(state::names(tables));
+            }
+
             let mut states = self.deployment.states.borrow_mut();
             if let Some(definition) = states.replace_with_digest(self.node, kind, fields)? {
                 self.deployment.report(definition);

@@ -1,7 +1,7 @@
 //! The standard output and standard error of a machine's processes.
 
 use std::cell::RefCell;
-use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::collections::VecDeque;
 use std::net::SocketAddrV4;
 use std::rc::Rc;
 
@@ -9,18 +9,16 @@ use anstream::adapter::strip_str;
 use squall_linux::volumes::DATA;
 use squall_linux::{Exit, Observer, PathUse, ReportDevice, StallPlace, Stream};
 use squall_simulator::exit::MAX_SHUTDOWN_TIME;
-use squall_system::diagnostics::format_truncated;
 use squall_system::{DiskError, Nanos, NodeId, NodeStatus, Role};
-use squall_trace::{Event, EventKind, Wording};
+use squall_trace::{Event, EventKind, abridge};
 
 use super::assertions;
 use super::event_stream::EventStream;
 use super::exit::{LastWords, is_abort};
 use super::flood::FloodMeter;
 use super::log_lines::{
-    CPP_BANNER, EXPLANATION_WINDOW, Level, MAX_EXPLANATION_BYTES, guess_fatal_line,
-    has_fatal_level, is_failure, is_panic, matches_any, may_be_reason, signature, test_signature,
-    top_frame,
+    CPP_BANNER, EXPLANATION_WINDOW, Level, MAX_QUOTED_LETTERS, guess_fatal_line, has_fatal_level,
+    is_failure, is_panic, matches_any, may_be_reason, signature, test_signature, top_frame,
 };
 use super::repeats::{MAX_REPEATS, Repeats};
 use super::thread_panics::{EXCEPTION_BANNER, ThreadPanics};
@@ -34,14 +32,8 @@ use crate::template::{Pattern, Placeholder};
 /// The length at which a line is split, so that a program without newlines can't exhaust the memory.
 const MAX_LINE_BYTES: usize = 1 << 20;
 
-/// The length of the text in one event. A longer line takes several, but is still read as a whole.
-const MAX_TEXT_BYTES: usize = 16 << 10;
-
 /// The length at which a line about an assertion counts as invalid.
 const MAX_ASSERTION_BYTES: usize = 16 << 20;
-
-/// The number of different lines that one process can report under the same forbidden name.
-const MAX_FORBIDDEN_WORDINGS: usize = 64;
 
 /// The limits on the lines that are kept to explain an exit.
 const MAX_RECENT_LINES: usize = 4096;
@@ -54,11 +46,8 @@ const MAX_USED_PATHS: usize = 20_000;
 /// line only does so if one of the plan's filters selects it, because the verdict may depend on it.
 const MAX_REPORTED_BYTES: usize = 64 << 20;
 
-/// The amount of output, including such lines, at which the run ends without a verdict.
+/// The amount of output, including such lines and failed assertions, at which the run ends without a verdict.
 const MAX_SELECTED_BYTES: usize = 256 << 20;
-
-/// The approximate size of an event without its text.
-const EVENT_BYTES: usize = 128;
 
 /// The observer of a machine's kernel, which reports the output as events. For a server, it also
 /// applies the description's patterns.
@@ -84,8 +73,6 @@ pub(crate) struct Log {
     raw_line: Vec<u8>,
     /// The latest time at which the server is known not to have been shutting down.
     working_at: Nanos,
-    /// The wordings that have been reported for each name of a forbidden line.
-    forbidden: BTreeMap<String, BTreeSet<Wording>>,
     pub(crate) status: NodeStatus,
     /// Whether the server has ever logged that it is the leader.
     pub(crate) has_led: bool,
@@ -122,7 +109,6 @@ impl Log {
             line_checksum: None,
             raw_line: Vec::new(),
             working_at: 0,
-            forbidden: BTreeMap::new(),
             status: NodeStatus::default(),
             has_led: false,
             has_disk_error: false,
@@ -205,7 +191,7 @@ impl Log {
         if !self.is_continuation
             && self.repeats.is_excessive(wording, now, self.deployment.requests.get())
         {
-            let line = format_truncated(line, MAX_EXPLANATION_BYTES);
+            let line = abridge(line, MAX_QUOTED_LETTERS);
             let problem =
                 format!("it has logged this over {MAX_REPEATS} times without a pause: {line}");
             self.retry_loop.get_or_insert(problem);
@@ -218,21 +204,14 @@ impl Log {
         self.deployment.logged_bytes.get() < MAX_REPORTED_BYTES
     }
 
-    /// Reports the pieces of a line as events, if there is room or a filter selects them.
+    /// Reports a line as an event, if there is room or a filter selects it.
     fn report_line(&mut self, program: &str, line: &str, unusual: bool, has_room: bool) {
-        let mut rest = line;
-        while !rest.is_empty() {
-            let end = (0..=MAX_TEXT_BYTES.min(rest.len())).rfind(|at| rest.is_char_boundary(*at));
-            let text;
-            (text, rest) = rest.split_at(end.expect("a character has at most four bytes"));
-
-            let program = program.to_owned().into();
-            let kind = EventKind::Log { node: self.node, program, text: text.into(), unusual };
-            let event = Event { seq: 0, at: 0, cause: Event::NO_CAUSE, kind };
-            if has_room || self.deployment.config.selects_line(&event) {
-                self.deployment.logged_bytes.update(|bytes| bytes + EVENT_BYTES + text.len());
-                self.report(event.kind);
-            }
+        let program = program.to_owned().into();
+        let kind = EventKind::Log { node: self.node, program, text: line.into(), unusual };
+        let event = Event { seq: 0, at: 0, cause: Event::NO_CAUSE, kind };
+        if has_room || self.deployment.config.selects_line(&event) {
+            self.deployment.count_output(line);
+            self.report(event.kind);
         }
     }
 
@@ -277,11 +256,9 @@ impl Log {
                 continue;
             }
 
-            let text = format_truncated(line, MAX_EXPLANATION_BYTES);
-            let wordings = self.forbidden.entry(name.clone()).or_default();
-            if wordings.len() < MAX_FORBIDDEN_WORDINGS && wordings.insert(Wording::of(&text)) {
-                deployment.reporter.report_forbidden_line(self.node, name.clone(), text);
-            }
+            let text = abridge(line, MAX_QUOTED_LETTERS);
+            deployment.count_output(&text);
+            deployment.reporter.report_forbidden_line(self.node, name.clone(), text);
         }
     }
 
@@ -508,8 +485,8 @@ impl Observer for Log {
         }
         if self.deployment.logged_bytes.get() > MAX_SELECTED_BYTES {
             return Some(Exit::Unsupported(format!(
-                "the log lines that the scenario's filters select exceed the limit of {} MiB; \
-                 narrow the filters, or lower the server's log level",
+                "the failed assertions and the log lines that the scenario's filters select exceed the \
+                 limit of {} MiB; narrow the filters, or lower the server's log level",
                 MAX_SELECTED_BYTES >> 20
             )));
         }
@@ -642,6 +619,6 @@ impl Observer for Log {
         {
             text = format!("{text} {message}");
         }
-        Some(format_truncated(&text, MAX_EXPLANATION_BYTES))
+        Some(abridge(&text, MAX_QUOTED_LETTERS))
     }
 }

@@ -14,7 +14,11 @@ use crate::template::Pattern;
 /// How long before an exit a line may have been logged to count as its explanation.
 pub(crate) const EXPLANATION_WINDOW: Nanos = 100 * MILLISECOND;
 
-pub(crate) const MAX_EXPLANATION_BYTES: usize = 600;
+/// The length of the start of a line from which a signature is derived.
+const MAX_SUMMARIZED_BYTES: usize = 600;
+
+/// The number of letters beyond which a line is [abridged](squall_trace::abridge) in a violation.
+pub(crate) const MAX_QUOTED_LETTERS: usize = 600;
 
 /// The phrases that mark an error of a language's runtime, such as a nil dereference. Rust and
 /// Python need none, because their panics and tracebacks always give the place.
@@ -302,7 +306,7 @@ fn mentions(line: &str, word: &str) -> bool {
 /// Summarizes the fatal line at `position`. If its message comes from the language's runtime, and may
 /// therefore be the same for unrelated bugs, the lines around it supply the place.
 pub(crate) fn signature(lines: &[&str], position: usize) -> String {
-    let line = &*format_truncated(without_thread(lines[position]), MAX_EXPLANATION_BYTES);
+    let line = &*format_truncated(without_thread(lines[position]), MAX_SUMMARIZED_BYTES);
     let mut following = lines[position + 1..].iter().copied();
 
     // Python's innermost frame is just above the exception.
@@ -369,7 +373,7 @@ pub(crate) fn test_signature(lines: &[&str]) -> String {
     let reason = sentences.iter().take(CLEANUP_LINES + 1).find(|line| may_be_reason(line));
     let line = reason.or(sentences.first()).copied().or_else(|| candidates.next());
 
-    let line = format_truncated(line.copied().unwrap_or_default(), MAX_EXPLANATION_BYTES);
+    let line = format_truncated(line.copied().unwrap_or_default(), MAX_SUMMARIZED_BYTES);
     words_of(&summarize_with(&line, TEST_SUMMARY_WORDS))
 }
 

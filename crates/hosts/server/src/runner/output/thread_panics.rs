@@ -18,10 +18,6 @@ use super::log_lines::{
     EXPLANATION_WINDOW, first_record, go_message, python_function, signature, top_frame,
 };
 
-/// The number of panics that are held back at once, and the number of lines of each.
-const MAX_PANICS: usize = 16;
-const MAX_LINES: usize = 256;
-
 /// The start of the banners of Java and Python.
 pub(crate) const EXCEPTION_BANNER: &str = "Exception in thread ";
 
@@ -127,21 +123,18 @@ impl PanicOutput {
     }
 }
 
-/// The panics that are being held back, starting with the oldest.
+/// The panics that are being held back, starting with the oldest. Their size is limited by the output
+/// that doesn't count as a [flood](super::flood).
 #[derive(Default)]
 pub(crate) struct ThreadPanics(VecDeque<PanicOutput>);
 
 impl ThreadPanics {
     /// Takes note of a line of the server's output.
     pub(crate) fn observe(&mut self, line: &str, now: Nanos) {
-        if let Some(runtime) = Runtime::of_banner(line)
-            && self.0.len() < MAX_PANICS
-        {
+        if let Some(runtime) = Runtime::of_banner(line) {
             self.0.push_back(PanicOutput { runtime, at: now, lines: Vec::new() });
         }
-        if let Some(latest) = self.0.back_mut()
-            && latest.lines.len() < MAX_LINES
-        {
+        if let Some(latest) = self.0.back_mut() {
             latest.push(line);
         }
     }
@@ -165,11 +158,6 @@ impl ThreadPanics {
             !panic.last_words().lines.contains(fatal)
                 && !words.fatal_message.contains(&panic.lines[0])
         });
-    }
-
-    /// Drops the panics that belong to the failure of a process which started at `started_at`.
-    pub(crate) fn attribute_to_exit(&mut self, started_at: Nanos) {
-        self.0.retain(|panic| panic.at < started_at);
     }
 }
 

@@ -7,12 +7,11 @@ use squall::Sut;
 use squall::internal::verification::CaseResult;
 use squall_scenario::{Case, GuardKind};
 use squall_sweep::RunRecord;
-use squall_trace::{Question, Status, Tally, TestVerdict};
+use squall_trace::{Question, Status, TestVerdict};
 
 use super::{DIVERGED_TRACE, ReplayArgs};
 use crate::context::Context;
 use crate::execution::{case, logs, record};
-use crate::input::traces;
 use crate::printing::output::{self, CommandError, Format, detail};
 use crate::printing::{format, invocation};
 
@@ -64,19 +63,11 @@ pub(super) fn replay(
             Ok((debugged.simulate_once(&mut |_| {}), ()))
         })
     })?;
-    let mut result = case::judge(&case, &run, report, context)?;
+    let result = case::judge(&case, &run, report, context)?;
     logs::print_backtrace(&result.report);
 
-    // A panic that has only moved to another line is still the expected one.
-    let events = case.recorded.as_ref().map_or(result.report.events, |recorded| recorded.events);
-    if result.tally.not_reproduced > 0
-        && traces::has_panic_moved(case.scenario.expect.signatures.first(), events, &result.report)
-    {
-        result.tally = Tally { failed: 0, tolerated: 1, not_reproduced: 0, ..result.tally };
-    }
-
     let result = case::verify(&case, &saved, result, args.guard, context);
-    let verdict = result.tally.verdict(Question::AnyViolation);
+    let verdict = result.tally().verdict(Question::AnyViolation);
     let record = RunRecord { verdict, ..case::to_record(&result, &case, &saved, path) };
 
     let mut text = render_text(&case, &run.sut, &result, context.color.on_stdout());
@@ -142,7 +133,7 @@ fn render_text(case: &Case, sut: &Sut, result: &CaseResult, color: bool) -> Stri
         _ => format!("expected {expect}, {same}"),
     };
 
-    let label = output::verdict(result.tally.verdict(Question::AnyViolation), color);
+    let label = output::verdict(result.tally().verdict(Question::AnyViolation), color);
     let others = result.other_seeds_note();
     format::wrap_lines(&format!("{label}  {text}{others}\n"))
 }

@@ -690,7 +690,7 @@ fn skipped_step_json(SkippedStep { name, reason, check }: &SkippedStep) -> Value
     json!({ "what": name, "why": reason, "check": check.map(CheckId::name) })
 }
 
-fn exemption_json(AppliedExemption { exemption, nodes, detail }: &AppliedExemption) -> Value {
+fn exemption_json(AppliedExemption { exemption, nodes, detail, .. }: &AppliedExemption) -> Value {
     let nodes: Vec<String> = nodes.iter().map(|node| format!("n{node}")).collect();
     json!({ "name": exemption.name(), "nodes": nodes, "detail": detail })
 }

@@ -154,3 +154,46 @@ fn corpus_test_runs_the_regression_tests_of_its_system() {
     check_corpus(&sut(false), &selection).unwrap();
     check_corpus(&crate::demo::sut(), &selection).unwrap();
 }
+
+#[test]
+fn directory_of_a_renamed_or_moved_test_is_found() {
+    let package = Package::new("orphans");
+    let cases = package.0.join(TEST_CASES);
+    for test in ["store-works", "works", "old_name", "in_other_binary"] {
+        write_new(&cases.join(test).join("a.case.toml"), "").unwrap();
+    }
+    fs::create_dir(cases.join("empty")).unwrap();
+    let source = "// Formerly old_name.\nfn works() {}\nfn in_other_binary() {}";
+    fs::write(package.0.join("tests/other.rs"), source).unwrap();
+
+    let found = orphans::find(&package.0, &cases, || vec!["store::works".to_owned()]);
+    assert_eq!(found, [cases.join("old_name"), cases.join("works")]);
+}
+
+#[test]
+fn binary_lists_its_own_tests() {
+    let name = std::thread::current().name().unwrap().to_owned();
+    assert!(orphans::list_tests().contains(&name), "{name}");
+}
+
+#[test]
+fn different_failure_is_no_reason_to_delete_a_case() {
+    let package = Package::new("different");
+    package.check(simulation(true, ""), 0..1, &[]).unwrap_err();
+    let message = package.check(simulation(true, ""), 0..1, &[]).unwrap_err();
+    assert!(message.contains("If the test itself was wrong, delete"), "{message}");
+
+    // The case is now about a panic, and has a name that `shrink -o` might have given it.
+    let case = package.cases().remove(0);
+    let text = fs::read_to_string(&case).unwrap();
+    let expect = text.lines().find(|line| line.starts_with("expect")).unwrap();
+    let text = text.replace(expect, "expect = { verdict = 'pass', signatures = ['sut/panic'] }");
+    fs::write(case.with_file_name("panic"), text).unwrap();
+    fs::remove_file(case).unwrap();
+
+    let message = package.check(simulation(true, ""), 0..1, &[]).unwrap_err();
+    assert!(
+        message.contains("has a different failure") && !message.contains("delete"),
+        "{message}"
+    );
+}

@@ -1,0 +1,143 @@
+//! Tests of the cases and known failures of small servers, whose failures quote their own messages.
+
+use std::fs;
+
+use crate::corpus::{add, expect, words};
+use crate::test_dir::TestDir;
+
+const TRUST: &str = "--trust server:server.toml";
+
+/// Creates a project whose server runs `script` once it is ready, with its node's number in `$1`.
+fn project(name: &str, nodes: u64, keys: &str, script: &str) -> TestDir {
+    let tmp = TestDir::empty(name);
+    tmp.write("s.toml", format!("about = 'x'\ncluster.nodes = {nodes}\nlimits.duration = '1s'"));
+    describe(&tmp, keys);
+    write_script(&tmp, script);
+    tmp
+}
+
+fn describe(tmp: &TestDir, keys: &str) {
+    let common = "command = ['sh', '{here}/node.sh', '{id}']\nelection-timeout = '100ms'\nlog.ready = 'ready'";
+    tmp.write("server.toml", format!("{common}\n{keys}"));
+}
+
+fn write_script(tmp: &TestDir, script: &str) {
+    tmp.write("node.sh", format!("echo ready\n{script}\nexec sleep 100000\n"));
+}
+
+const SINGLE: &str = "single-node = true\nvolatile = true\n";
+const RUN: &str = "run s.toml --seed 1 --sut server:server.toml --no-verify";
+
+#[test]
+fn case_is_about_one_wording_and_needs_its_forbidden_line() {
+    let keys = format!("{SINGLE}log.forbidden.error = 'ERROR'");
+    let tmp = project("wording", 1, &keys, "sleep 0.5; echo ERROR entry 7 is lost");
+    expect(&tmp, 100, RUN);
+    let path = add(&tmp, "latest --expect pass");
+    assert!(fs::read_to_string(tmp.path(&path)).unwrap().contains("ERROR entry*is lost"));
+
+    // The list tolerates every other line, but not that of the case.
+    tmp.write(
+        "k.toml",
+        "[[failure]]\nname = 'a'\nreason = 'b'\nsignatures = ['sut/assertion#error']",
+    );
+    let verify = format!("corpus verify {TRUST} --max-events 60k");
+    expect(&tmp, 100, &format!("{verify} --known-failures k.toml"));
+    write_script(&tmp, "sleep 0.5; echo ERROR entry 7 is late");
+    expect(&tmp, 0, &format!("{verify} --known-failures k.toml"));
+    assert!(words(&tmp, 100, &verify).contains("has a different failure"));
+
+    describe(&tmp, SINGLE);
+    assert!(words(&tmp, 6, &verify).contains("`error` is no longer in the server's description"));
+}
+
+#[test]
+fn declared_exit_does_not_fix_its_bug() {
+    let tmp = project("declared", 1, SINGLE, "sleep 0.5; echo FATAL the table is corrupt; exit 1");
+    expect(&tmp, 100, RUN);
+    add(&tmp, "latest --expect pass");
+
+    describe(&tmp, &format!("{SINGLE}expected-exits = [1]"));
+    let output = words(&tmp, 6, &format!("corpus verify {TRUST} --max-events 30k"));
+    assert!(
+        output.contains("still occurs, but is exempt under the rule `declared-exit`"),
+        "{output}"
+    );
+}
+
+/// Returns a script whose nodes report the row `ann`. It has the fields `first` on n1, and else `others`.
+fn rows(first: &str, others: &str) -> String {
+    format!(
+        r#"report() {{ printf '{{"raft":{{"%s":{{%s}}}}}}\n' "$1" "$2" >> "$SQUALL_RAFT_EVENTS"; }}
+        row='{others}'; [ $1 = 1 ] && row='{first}'
+        report recovered '"term":0,"vote":0,"commit":0,"first_index":1,"base_term":0,"snapshot_index":0'
+        report apply '"index":1,"term":1,"state":{{"next-id":1}}'
+        sleep 0.5
+        report apply '"index":2,"term":1,"state":{{"users":{{"ann":{{'"$row"'}}}}}}'"#
+    )
+}
+
+const STATES: &str = "raft-events = ['recovered', 'apply', 'snapshot_installed']";
+
+#[test]
+fn each_field_has_a_case_that_needs_it_to_be_compared() {
+    let tmp = project("fields", 3, STATES, &rows(r#""role":1,"age":1"#, r#""role":2,"age":2"#));
+    expect(&tmp, 100, RUN);
+    let [role, age] = ["role", "age"].map(|field| {
+        let violation = format!("--violation convergence/diverged#users.{field}");
+        add(&tmp, &format!("latest --expect pass --max-events 20k {violation}"))
+    });
+    assert_ne!(role, age);
+
+    write_script(&tmp, &rows(r#""role":2"#, r#""role":2"#));
+    expect(&tmp, 0, &format!("replay {role} {TRUST} --max-events 20k"));
+    let output = words(&tmp, 6, &format!("replay {age} {TRUST} --max-events 20k"));
+    assert!(output.contains("`users.age` is no longer"), "{output}");
+}
+
+#[test]
+fn entry_with_a_part_of_an_identity_gets_its_replacement() {
+    let long = "the request has failed because ".repeat(40);
+    let cut = format!(
+        "failed the assertion `error`: it logged a forbidden line: ERROR {}",
+        long[..124].trim()
+    );
+    let forbidden = format!("{SINGLE}log.forbidden.error = 'ERROR'");
+    for (tmp, key, entry) in [
+        (
+            project("cut", 1, &forbidden, &format!("sleep 0.5; echo ERROR {long}")),
+            "events",
+            format!("signatures = ['sut/assertion#error']\nevents = ['wording:\"{cut}\"']"),
+        ),
+        (
+            project("letters", 3, STATES, &rows(r#""角色":1"#, r#""角色":2"#)),
+            "signatures",
+            "signatures = ['convergence/diverged#users.--']".to_owned(),
+        ),
+    ] {
+        let entry = format!("[[failure]]\nname = 'a'\nreason = 'b'\n{entry}");
+        tmp.write("k.toml", &entry);
+        let sweep =
+            "sweep s.toml --seeds 1..2 -j1 --sut server:server.toml --known-failures k.toml";
+        let output = expect(&tmp, 100, sweep).stdout;
+        assert!(output.contains("the known failure `a` is incomplete"), "{output}");
+
+        let line_of =
+            |text: &str| text.lines().find(|line| line.trim().starts_with(key)).unwrap().to_owned();
+        tmp.write("k.toml", entry.replace(&line_of(&entry), &line_of(&output)));
+        expect(&tmp, 0, sweep);
+    }
+}
+
+#[test]
+fn never_finds_quoted_text_and_alternatives_anywhere_in_a_line() {
+    let line = r#"printf '{"level":"error","pad":"%020000d","cause":"checksum"}\n' 0"#;
+    let tmp = project("never", 1, SINGLE, &format!("sleep 0.5; {line}"));
+    let scenario = fs::read_to_string(tmp.path("s.toml")).unwrap();
+    for (text, code) in
+        [(r#""\"level\":\"error\"""#, 100), ("fatal|error*checksum", 100), ("fatal|panic", 0)]
+    {
+        tmp.write("s.toml", format!("{scenario}\n[[assert]]\nnever = 'k:log {text}'"));
+        expect(&tmp, code, RUN);
+    }
+}

@@ -1,0 +1,268 @@
+//! The one rule for what a seed shows about the bug of a case. It is the same for every guard.
+//!
+//! A seed that passes is only evidence of a fix if it could have shown the bug. It couldn't if the
+//! system has stopped reporting what the check needs, if it no longer supports a fault of the failing
+//! run, or if an exemption has excused the failure. Such a seed is *blind*.
+
+use squall_scenario::{Case, Requirement};
+use squall_simulator::RunReport;
+use squall_trace::{
+    CheckId, Exemption, FaultKind, Inconclusive, Signature, SignaturePattern, Verdict, Violation,
+};
+
+use crate::internal::guard::{self, Unsupported};
+use crate::internal::planned_run::PlannedRun;
+
+/// The meaning of one seed for the bug of a case.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(super) enum Finding {
+    /// The seed has the bug. If the case names none, any new failure counts.
+    HasBug,
+    /// The seed has some of the failures that the case expects, but not all.
+    HasPartOfBug,
+    /// The seed has the bug that the case expects, and a new failure too.
+    HasBugAndOtherFailure,
+    /// The seed only has a different, new failure, which may have ended it before its last check.
+    OtherFailure { has_ended_early: bool },
+    /// The seed could have shown the bug, and didn't.
+    Evidence,
+    /// The seed could not have shown the bug.
+    Blind(Blindness),
+}
+
+impl Finding {
+    pub(super) fn has_bug(&self) -> bool {
+        matches!(self, Finding::HasBug | Finding::HasPartOfBug | Finding::HasBugAndOtherFailure)
+    }
+}
+
+/// The reason why a seed could not have shown a bug.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Blindness {
+    /// The system no longer supports a fault or a setting that the failing run had.
+    Unsupported(Unsupported),
+    Inconclusive(Inconclusive),
+    /// The bug's signature has occurred, but this exemption has excused it.
+    Exempt(Exemption),
+    /// This known failure has ended the run early, or has the identity of the bug.
+    KnownFailure(String),
+    /// The system lacks the events or the promise that this signature depends on.
+    Unreportable(Signature),
+    /// The bug's check had nothing to examine, for this reason.
+    Untested(CheckId, &'static str),
+    /// A server no longer has this table, field, forbidden line or test program.
+    Undeclared(String),
+    /// Too few faults or operations took effect. The text describes one that didn't.
+    MissedStep(Option<String>),
+    /// The run didn't reach these coverage points and checks, which the case requires.
+    Unreached(Vec<String>),
+}
+
+impl Blindness {
+    /// Returns `true` if the bug has occurred, and only a declaration of the system has excused it.
+    pub(super) fn is_declared_excuse(&self) -> bool {
+        matches!(self, Blindness::Exempt(exemption) if exemption.is_declared())
+    }
+}
+
+/// Returns what the `report` of a `run` shows about the bug of `case`.
+pub(super) fn finding(case: &Case, run: &PlannedRun, report: &RunReport) -> Finding {
+    let expect = &case.scenario.expect;
+    let has_other_failure = report.verdict.new_violations().any(|new| !is_bug(case, report, new));
+
+    if expect.signatures.is_empty() && has_other_failure {
+        return Finding::HasBug;
+    }
+    if has_bug(case, report) {
+        let unmet = case.unmet_requirements(&report.evidence());
+        let is_partial = expect.signatures.len() > 1
+            && unmet.iter().any(|requirement| matches!(requirement, Requirement::Failure(_)));
+        return match expect.must_fail {
+            true if has_other_failure => Finding::HasBugAndOtherFailure,
+            true if is_partial => Finding::HasPartOfBug,
+            _ => Finding::HasBug,
+        };
+    }
+    if has_other_failure {
+        return Finding::OtherFailure { has_ended_early: !report.has_reached_end };
+    }
+
+    blindness(case, run, report).map_or(Finding::Evidence, Finding::Blind)
+}
+
+/// Returns `true` if a run has a failure that `case` expects, or had before its fix.
+pub fn has_bug(case: &Case, report: &RunReport) -> bool {
+    let mut violations = report.verdict.violations().iter();
+    violations.any(|found| found.status.known_as().is_none() && is_bug(case, report, found))
+}
+
+/// Returns `true` if a `violation` in `report` has the identity of the case's bug.
+///
+/// Any edit can move a panic to another line. It is still the same if the run is as long as recorded.
+fn is_bug(case: &Case, report: &RunReport, violation: &Violation) -> bool {
+    let Violation { signature, message, .. } = violation;
+    let expect = &case.scenario.expect;
+    if expect.is_about(signature, message) {
+        return true;
+    }
+
+    let mut panics = expect.signatures.iter().filter_map(SignaturePattern::panic_on_any_line);
+    case.recorded.as_ref().is_some_and(|recorded| recorded.events == report.events)
+        && panics.any(|panic| panic.matches(signature))
+        && expect.has_wording_of(signature, message)
+}
+
+/// Returns the reason why a run without a new failure could not have shown the bug, if there is one.
+fn blindness(case: &Case, run: &PlannedRun, report: &RunReport) -> Option<Blindness> {
+    let signatures = &case.scenario.expect.signatures;
+    if !signatures.is_empty()
+        && let Some(lost) = lost_support(case, run)
+    {
+        return Some(Blindness::Unsupported(lost));
+    }
+
+    // An excused failure is named first, because it may be the cause of whatever else went wrong.
+    for applied in &report.applied_exemptions {
+        if signatures.iter().any(|bug| applied.may_hide(bug)) {
+            return Some(Blindness::Exempt(applied.exemption));
+        }
+    }
+    if let Verdict::Inconclusive(why) = &report.verdict {
+        return Some(Blindness::Inconclusive(why.clone()));
+    }
+
+    // Bugs are fixed one at a time, so a run with another, known bug usually counts. It doesn't if it
+    // ended before its last check. Nor does it if the known failure has the identity of the case's
+    // bug, because that may be the same bug with misleading evidence.
+    for violation in report.verdict.violations().iter().filter(|_| !signatures.is_empty()) {
+        if let Some(name) = violation.status.known_as()
+            && (!report.has_reached_end || is_bug(case, report, violation))
+        {
+            return Some(Blindness::KnownFailure(name.to_owned()));
+        }
+    }
+
+    for bug in signatures {
+        if let Some(reason) =
+            missing_check(case, bug, run, report).or_else(|| undeclared(case, bug, report))
+        {
+            return Some(reason);
+        }
+    }
+    if let Some(reason) = missed_step(case, run, report) {
+        return Some(reason);
+    }
+
+    let unreached = unreached_requirements(case, run, report);
+    (!unreached.is_empty()).then_some(Blindness::Unreached(unreached))
+}
+
+/// Returns a fault or setting that the failing run had, and that the system no longer supports.
+fn lost_support(case: &Case, run: &PlannedRun) -> Option<Unsupported> {
+    let mut unsupported = guard::unsupported(case, &run.sut).into_iter();
+    if let Some(earlier) = case.failure_rate.as_ref().and_then(|rate| rate.unsupported.as_ref()) {
+        return unsupported.find(|part| !earlier.contains(&part.name));
+    }
+
+    // Without that record, the case may list faults that its system has never supported. But shrinking
+    // removes those, and nearly every system can restart its nodes.
+    let is_shrunk = case.full_run.is_some() || case.scenario.limits.stop_on_violation;
+    unsupported.find(|part| match part.fault {
+        Some(FaultKind::Crash | FaultKind::CrashLoop) => true,
+        Some(_) => is_shrunk,
+        None => false,
+    })
+}
+
+/// Returns the reason why none of the checks in `bug` could have reported it, if that is so.
+fn missing_check(
+    case: &Case,
+    bug: &SignaturePattern,
+    run: &PlannedRun,
+    report: &RunReport,
+) -> Option<Blindness> {
+    // Without a final power failure, the clients' reads are what has revealed a lost write.
+    let unsupported = case.failure_rate.as_ref().and_then(|rate| rate.unsupported.as_ref());
+    let had_power_failure = run.plan.scenario.limits.final_power_failure
+        && unsupported.is_none_or(|names| !names.contains(guard::FINAL_POWER_FAILURE));
+
+    let mut first_reason = None;
+    for mut check in bug.checks() {
+        if check == CheckId::Durability && !had_power_failure {
+            check = CheckId::Linearizable;
+        }
+
+        let signature = Signature::new(check.name(), bug.kind());
+        if report.unreportable.contains(&signature) {
+            first_reason.get_or_insert(Blindness::Unreportable(signature));
+        } else if !report.tested.contains(&(check.name(), true)) {
+            let untested = report.untested_checks().find(|(name, _)| *name == check.name());
+            let why = untested.map_or("the system gives it no input", |(_, why)| why);
+            first_reason.get_or_insert(Blindness::Untested(check, why));
+        } else {
+            return None;
+        }
+    }
+    first_reason
+}
+
+/// Returns the part of a server's description or state that has revealed `bug`, if it is gone.
+fn undeclared(case: &Case, bug: &SignaturePattern, report: &RunReport) -> Option<Blindness> {
+    // Only the message tells these assertions from the ones in a system's own code.
+    let wording = case.scenario.expect.wording.as_ref();
+    let message = wording.map_or(case.title.as_str(), |wording| wording.as_str());
+
+    let location = bug.location().filter(|location| !location.contains('*'))?;
+    let name = match bug.checks().next()? {
+        CheckId::Convergence => location,
+        CheckId::Sut if message.contains("it logged a forbidden line") => location,
+        CheckId::Sut if message.starts_with("a program of the operator") => ["workload", "check"]
+            .into_iter()
+            .find(|name| location.split('-').next() == Some(name))?,
+        _ => return None,
+    };
+    (!report.declared_locations.contains(name)).then(|| Blindness::Undeclared(name.to_owned()))
+}
+
+/// Returns a reason if a run had fewer faults and operations than the runs with the bug.
+fn missed_step(case: &Case, run: &PlannedRun, report: &RunReport) -> Option<Blindness> {
+    let rate = case.failure_rate.as_ref();
+    let never_injected = rate.and_then(|rate| rate.unsupported.as_ref());
+    let mut faults = case.scenario.faults.iter();
+    let had_faults = faults.any(|fault| never_injected.is_none_or(|ids| !ids.contains(&fault.id)));
+    let has_lost_all_faults =
+        had_faults && !report.missed.is_empty() && guard::effective_faults(run, report) == 0;
+
+    if has_lost_all_faults || rate.is_some_and(|rate| guard::actions(run, report) < rate.actions) {
+        let fault = report.missed.first().map(|fault| fault.message());
+        let operation = report.missed_operations.first().map(|operation| operation.message());
+        return Some(Blindness::MissedStep(fault.or(operation)));
+    }
+
+    // A task may have failed because of the bug.
+    let had_task = case.scenario.faults.iter().any(|fault| fault.fault.kind() == FaultKind::Task);
+    let mut exemptions = report.applied_exemptions.iter();
+    let failed =
+        exemptions.find(|applied| had_task && applied.exemption == Exemption::FailedTask)?;
+    Some(Blindness::MissedStep(Some(failed.detail.to_string())))
+}
+
+/// Returns the coverage points and checks that the case requires but a run did not reach. The names
+/// are in the form that `squall explain` accepts.
+pub fn unreached_requirements(case: &Case, run: &PlannedRun, report: &RunReport) -> Vec<String> {
+    let mut names = Vec::new();
+    for requirement in case.unmet_requirements(&report.evidence()) {
+        match requirement {
+            // Only the case's own scenario is built to reach its coverage points.
+            Requirement::Coverage(point)
+                if run.plan.scenario.required_coverage.contains(&point) =>
+            {
+                names.push(format!("coverage/{}", point.name()));
+            }
+            Requirement::Check(check) => names.push(format!("check/{check}")),
+            Requirement::TimedRecovery => names.push(format!("check/{}", CheckId::Recovery.name())),
+            Requirement::Coverage(_) | Requirement::Failure(_) => {}
+        }
+    }
+    names
+}
