@@ -2,6 +2,8 @@
 //!
 //! A case is a self-contained scenario plus a seed and an expected verdict.
 
+mod describe;
+
 use std::collections::BTreeSet;
 use std::path::Path;
 
@@ -11,20 +13,22 @@ use squall::internal::guard::{self, Budget, Sample};
 use squall::internal::lookup::ScenarioFile;
 use squall::internal::planned_run::PlannedRun;
 use squall::internal::recording::case_recording;
-use squall::internal::verification::{self, CaseResult, Outcome};
-use squall_scenario::{Case, CaseOrigin, GuardKind, Scenario};
+use squall::internal::verification::{self, CaseResult};
+use squall_scenario::{Case, CaseOrigin, Scenario};
 use squall_simulator::RunReport;
 use squall_sweep::RunRecord;
-use squall_sweep::format::TEXT_COLUMN;
-use squall_sweep::text::SYMPTOM_HINT;
 use squall_trace::CheckId;
 
+pub(crate) use self::describe::{
+    advise_on_other_failure, describe_failure, describe_untested, hash_change_note, next_command,
+    verdict_label, warn_if_too_rare,
+};
 use crate::args::GuardArgs;
 use crate::context::Context;
 use crate::execution::{record, rerun};
 use crate::input::{find, project};
+use crate::printing::invocation;
 use crate::printing::output::CommandError;
-use crate::printing::{format, invocation};
 use crate::storage::sweep_origin::swept_origin;
 
 /// Runs a case, repeats it in a fresh process to check determinism, and compares the verdict with
@@ -94,92 +98,6 @@ pub(crate) fn measure(
 fn load_origin(origin: &CaseOrigin, context: &Context) -> Result<Scenario, String> {
     let loaded = find::load_scenario(&origin.scenario, &origin.overrides, context);
     loaded.map(|loaded| loaded.scenario).map_err(|error| error.message)
-}
-
-/// Returns a warning if the `sample` of the new case at `path` shows that a pass would be untested.
-/// Any further line of it is indented.
-pub(crate) fn warn_if_too_rare(sample: Sample, run: &PlannedRun, path: &Path) -> Option<String> {
-    let events = guard::format_event_count(sample.needed_events(Budget::new(run, None))?);
-    if sample.failed > 0 {
-        return Some(format!(
-            "this bug is so rare that the case is UNTESTED, unless you verify it with \
-             --max-events {events}"
-        ));
-    }
-    Some(format!(
-        "no other seed has failed, so the case will be UNTESTED once it passes. While the bug is \
-         present, measure for longer:\n          {} corpus add {} --expect pass --max-events {events}",
-        invocation::command_name(),
-        format::quote_path(path),
-    ))
-}
-
-/// Returns the lines that say why a case is [untested](squall_trace::TestVerdict::Untested).
-pub(crate) fn describe_untested(case: &Case, result: &CaseResult) -> String {
-    let headline = result.headline.clone().unwrap_or_default();
-    if result.outcome != Outcome::TooFewSeeds {
-        return headline;
-    }
-
-    let remedy = match &case.failure_rate {
-        Some(rate) if rate.failed > 0 => "raise --max-events",
-        _ => "put the bug back, and `corpus add` the case with a larger --max-events",
-    };
-    format!("{headline}; {remedy}")
-}
-
-/// Returns the command that reproduces the failure of another seed, or else the one that sweeps
-/// the origin. `path` is the case's file.
-pub(crate) fn next_command(result: &CaseResult, path: &Path) -> Option<String> {
-    let program = invocation::command_name();
-    let Some(failed) = &result.failed else { return result.sweep_command(&program) };
-
-    // `run` can't select a scenario that is stored inside a case, but `replay` gets to the same seed.
-    let file = path.to_string_lossy();
-    let scenario = match (&failed.scenario, failed.guard) {
-        (Some(name), _) => name,
-        (None, GuardKind::Case) => &*file,
-        (None, _) => return Some(format!("{program} replay {}", format::quote_path(path))),
-    };
-    Some(invocation::reproduce_command(scenario, failed.run.plan.seed, &failed.run.overrides))
-}
-
-/// Returns the first line about a case that has [failed](squall_trace::TestVerdict::Fail).
-pub(crate) fn describe_failure(result: &CaseResult) -> String {
-    match &result.headline {
-        Some(headline) => headline.clone(),
-        None => format!("expected pass, got {}", verdict_label(result.decisive_report())),
-    }
-}
-
-/// Returns the lines that say how to inspect or tolerate a different failure than the case's own
-/// bug, if there is one. `record` is that of the failed run, which may have a saved `trace`.
-pub(crate) fn advise_on_other_failure(
-    result: &CaseResult,
-    record: &RunRecord,
-    trace: Option<&str>,
-) -> Option<Vec<String>> {
-    let Outcome::OtherFailure(_) = result.outcome else { return None };
-    let command = match trace {
-        Some(trace) => format!("{} inspect {trace} --why", invocation::command_name()),
-        None => record.reproduce.clone()?,
-    };
-
-    let mut lines =
-        vec!["To inspect the different failure, run:".to_owned(), format!("  {command}")];
-
-    let entries = record.suggested_entries();
-    if !entries.is_empty() {
-        lines.push(
-            "To tolerate it, add this to the case or to your --known-failures file:".to_owned(),
-        );
-        lines.extend(entries.iter().map(|line| format!("  {line}")));
-    }
-    if record.new_violations().any(|violation| violation.sig.is_symptom()) {
-        let hint = squall_sweep::format::wrap_text(SYMPTOM_HINT, TEXT_COLUMN, TEXT_COLUMN);
-        lines.extend(hint.lines().map(|line| line.trim_start().to_owned()));
-    }
-    Some(lines)
 }
 
 /// Returns the record of the run that the verdict is based on: that of another seed if one has
@@ -282,27 +200,6 @@ pub(crate) fn drop_unused_known_failures(case: &mut Case, report: &RunReport) {
     let violations = report.verdict.violations().iter();
     let used: BTreeSet<&str> = violations.filter_map(|found| found.status.known_as()).collect();
     case.scenario.known_failures.retain(|entry| used.contains(&*entry.name));
-}
-
-/// Returns the signature of a failed run, and `pass` or `inconclusive` otherwise.
-pub(crate) fn verdict_label(report: &RunReport) -> String {
-    report.verdict.signature().as_deref().unwrap_or(report.verdict.name()).to_owned()
-}
-
-/// Returns a further line of output if the trace hash differs from the one stored in the case, and
-/// an empty string otherwise.
-pub(crate) fn hash_change_note(case: &Case, sut: &Sut, report: &RunReport) -> String {
-    let now = case_recording(sut, report.hash, report.events);
-    let cause = match &case.recorded {
-        Some(then) if then.system != now.system && then.hash != now.hash => {
-            format!("the system changed from {} to {}", then.system, now.system)
-        }
-        Some(then) if then.hash != now.hash => {
-            format!("the trace changed since squall {} recorded it", then.squall)
-        }
-        _ => return String::new(),
-    };
-    format!("\n          {cause}")
 }
 
 #[cfg(test)]
