@@ -351,6 +351,11 @@ impl Disk {
                 self.commit(|_| true);
             }
 
+            // One of those records may have removed the file while the sync was under way.
+            if self.inodes[id as usize].is_none() {
+                return;
+            }
+
             let options = self.options;
             let order = self.content_order(None);
             let mut loss = PowerLossReport::default();

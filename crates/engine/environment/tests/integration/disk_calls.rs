@@ -100,6 +100,27 @@ fn calls_return_injected_errors_immediately() {
 }
 
 #[test]
+fn sync_may_fail_after_its_file_has_been_replaced() {
+    // Only some of the failures evict the file's data.
+    for seed in 0..20 {
+        let options = DiskOptions::fault_free(Delay::Fixed(1), Delay::Fixed(2), 512, 0, 0);
+        let disk = Disk::new(options, 1, &KeyedRng::new(seed)).with_crash_model(CrashModel::Ext4);
+        let disk = SharedDisk::new(disk);
+        let perform = |effect: Effect<()>| disk.borrow_mut().perform(&effect).unwrap();
+        perform(Effect::Append { path: "wal".into(), data: b"old".into() });
+        perform(Effect::Append { path: "tmp".into(), data: b"new".into() });
+
+        let sync = Effect::<()>::Sync { path: "wal".into() };
+        let scope = disk.borrow_mut().begin_sync(&sync);
+        perform(Effect::Rename { from: "tmp".into(), to: "wal".into() });
+        always(&disk, DiskFault::SyncDrops);
+
+        assert_eq!(disk.borrow_mut().finish_sync(&sync, &scope), Err(DiskError::Io));
+        assert_eq!(disk.borrow_mut().read("wal"), Ok(Some(b"new".to_vec())));
+    }
+}
+
+#[test]
 fn read_counts_as_damaged_exactly_if_it_returns_a_flipped_bit() {
     let options = DiskOptions::fault_free(Delay::Fixed(1), Delay::Fixed(2), 512, 0, 0);
     let disk = Disk::new(options, 1, &KeyedRng::new(1)).with_crash_model(CrashModel::Ext4);
