@@ -65,12 +65,15 @@ impl DiskError {
     /// assert!(DiskError::is_named_in("{badmatch,{error,eio}}"));
     /// assert!(DiskError::is_named_in("cannot write the log: errno = 28"));
     /// assert!(DiskError::is_named_in("read metadata: i/o error"));
+    /// assert!(DiskError::is_named_in("java.io.SyncFailedException: sync failed"));
+    /// assert!(DiskError::is_named_in("cannot commit: SQLITE_IOERR_FSYNC"));
+    /// assert!(!DiskError::is_named_in("sync failed: the leader is unknown"));
     /// assert!(!DiskError::is_named_in("read metadata: I/O error: unexpected end of file"));
     /// assert!(!DiskError::is_named_in("index 7 is out of range in FileIO"));
     /// ```
     #[must_use]
     pub fn is_named_in(message: &str) -> bool {
-        const PHRASES: [&str; 7] = [
+        const PHRASES: &[&str] = &[
             "input/output error",
             "no space left",
             "no storage space",
@@ -78,8 +81,19 @@ impl DiskError {
             "disk is full",
             "(os error 5)",
             "(os error 28)",
+            // Some runtimes and storage engines replace the system's text with their own.
+            "syncfailedexception",        // Java
+            "iostream error",             // C++
+            "error.inputoutput",          // Zig
+            "error.nospaceleft",          // Zig
+            "sqlite_ioerr",               // SQLite
+            "sqlite_full",                // SQLite
+            "systemiofailure",            // rusqlite
+            "writer has previous error",  // RocksDB
+            "update of meta page failed", // LMDB
+            "previous i/o error",         // redb
         ];
-        const WORDS: [&str; 3] = ["eio", "enospc", "storagefull"];
+        const WORDS: &[&str] = &["eio", "enospc", "storagefull", "diskfull", "previousio"];
 
         let lower = message.to_lowercase();
         let words = lower.split(|c: char| !c.is_ascii_alphanumeric());

@@ -58,6 +58,10 @@ fn exit_after_a_disk_error_must_name_the_error() {
     for reaction in [
         "kill -STOP $!; echo ERROR no space left; sleep 1; echo INFO stopped; exit 1",
         "echo cannot append: no space left; echo exiting; exit 1",
+        "echo ERROR cannot save: no space left; echo FATAL cannot continue; exit 1",
+        "echo ERROR cannot save; echo java.io.IOException: No space left on device; \
+         echo '  at Log.append(Log.java:7)'; echo FATAL cannot continue; exit 1",
+        "echo 'Exception in thread \"main\" java.io.SyncFailedException: sync failed'; exit 1",
         "echo 'OSError: [Errno 28]'; echo The above exception was the direct cause; \
          echo '  File \"kv.py\", line 7, in put'; echo RuntimeError; exit 1",
         "kill -STOP $!; echo FATAL no space left; sleep 0.2; kill -ABRT $$",
@@ -72,6 +76,9 @@ fn exit_after_a_disk_error_must_name_the_error() {
         ("echo FATAL bad index; echo ERROR no space left; exit 1", "bad-index"),
         ("echo ERROR no space left; echo the log has gaps; exit 1", "the-log-has-gaps"),
         ("echo fatal: bad index; exit 1", "bad-index"),
+        ("echo ERROR no space left; sleep 0.03; echo FATAL bad index; exit 1", "bad-index"),
+        ("echo ERROR no space left; echo INFO retrying; echo FATAL bad index; exit 1", "bad-index"),
+        (&format!("echo ERROR no space left; {}", panic("bad index")), "bad-index"),
         ("kill -STOP $!; echo ERROR no space left; sleep 1; echo bad index; exit 1", "bad-index"),
         ("echo No space left on device; sleep 0.15; exit 1", "no-space-left-on-device"),
         (&format!("echo No space left on device; {}", panic("bad index")), "bad-index"),
@@ -122,6 +129,7 @@ fn disk_error_exempts_no_memory_fault_or_runtime_error() {
         (format!("{named}; exec FIXTURE handled-fault"), in_handler),
         (format!("{named}; exec FIXTURE handled-fault unblocked"), in_handler),
         (format!("{NIL_DEREFERENCE}; {named}; exit 2"), "runtime-nil-dereference"),
+        (format!("echo ERROR no space left; {NIL_DEREFERENCE}; exit 2"), "runtime-nil-dereference"),
     ] {
         after_disk_error(&reaction, "").assert_fails(&format!("sut/halt#{summary} (disk-error)"));
     }

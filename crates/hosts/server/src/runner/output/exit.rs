@@ -10,8 +10,8 @@ use squall_linux::Exit;
 use squall_system::{DiskError, HaltReason};
 
 use super::log_lines::{
-    first_record, has_exception, has_fatal_level, is_failure, is_goroutine_heading, is_panic,
-    is_runtime_error, matches_any, may_be_reason, python_causes,
+    Level, first_record, has_exception, has_fatal_level, is_failure, is_goroutine_heading,
+    is_panic, is_runtime_error, matches_any, may_be_reason, python_causes,
 };
 use crate::description::ExpectedExits;
 
@@ -25,6 +25,8 @@ pub(crate) struct LastWords {
     pub(crate) lines: Vec<String>,
     /// Its fatal line and those that follow. Empty if nothing explains the exit.
     pub(crate) fatal_message: Vec<String>,
+    /// The lines that it has logged together with its fatal line, ahead of it.
+    pub(crate) lead_in: Vec<String>,
 }
 
 impl LastWords {
@@ -76,7 +78,24 @@ impl LastWords {
     }
 
     pub(crate) fn names_disk_error(&self) -> bool {
-        self.message().any(|line| DiskError::is_named_in(line))
+        self.message().chain(self.stated_cause()).any(|line| DiskError::is_named_in(line))
+    }
+
+    /// Returns the error record that directly precedes a fatal record, as in "ERROR cannot save: …" and
+    /// "FATAL cannot continue". A panic has no such cause, because it is often a bug in the error's handler.
+    fn stated_cause(&self) -> &[String] {
+        let is_deliberate = self.fatal_message.first().is_some_and(|line| has_fatal_level(line))
+            && !self.has(is_panic);
+        if !is_deliberate {
+            return &[];
+        }
+
+        // A record may continue with a stack trace, whose lines have no level.
+        match self.lead_in.iter().rposition(|line| Level::of(line).is_some()) {
+            Some(start) if Level::of(&self.lead_in[start]) == Some(Level::Harmless) => &[],
+            Some(start) => &self.lead_in[start..],
+            None => &self.lead_in,
+        }
     }
 
     /// Returns whether the fatal message is an exception, and has directly preceded the exit.

@@ -3,12 +3,14 @@
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::net::SocketAddrV4;
+use std::ops::Range;
 use std::rc::Rc;
 
 use anstream::adapter::strip_str;
 use squall_linux::volumes::DATA;
 use squall_linux::{Exit, Observer, PathUse, ReportDevice, StallPlace, Stream};
 use squall_simulator::exit::MAX_SHUTDOWN_TIME;
+use squall_system::options::MILLISECOND;
 use squall_system::{DiskError, Nanos, NodeId, NodeStatus, Role};
 use squall_trace::{Event, EventKind, abridge};
 
@@ -34,6 +36,9 @@ const MAX_LINE_BYTES: usize = 1 << 20;
 
 /// The length at which a line about an assertion counts as invalid.
 const MAX_ASSERTION_BYTES: usize = 16 << 20;
+
+/// The longest time between the lines of one fatal message.
+const MESSAGE_TIME: Nanos = 10 * MILLISECOND;
 
 /// The limits on the lines that are kept to explain an exit.
 const MAX_RECENT_LINES: usize = 4096;
@@ -385,7 +390,15 @@ impl Log {
         LastWords {
             lines: copy_from(self.window_start(now).max(first_own)),
             fatal_message: fatal_line.map(copy_from).unwrap_or_default(),
+            lead_in: fatal_line.map(|line| self.lead_in(first_own..line)).unwrap_or_default(),
         }
+    }
+
+    /// Returns those of the lines at `positions` that were logged together with the line after them.
+    fn lead_in(&self, positions: Range<usize>) -> Vec<String> {
+        let Some((next_at, _)) = self.recent.get(positions.end) else { return Vec::new() };
+        let together = self.recent.range(positions).filter(|(at, _)| at + MESSAGE_TIME >= *next_at);
+        together.map(|(_, line)| line.clone()).collect()
     }
 
     /// Returns the position of the line that most likely explains why the process has just exited.

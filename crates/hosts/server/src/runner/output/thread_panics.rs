@@ -119,6 +119,7 @@ impl PanicOutput {
         LastWords {
             lines: [&self.lines[..self.fatal_line()], &fatal_message].concat(),
             fatal_message,
+            lead_in: Vec::new(),
         }
     }
 }
