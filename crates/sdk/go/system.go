@@ -55,7 +55,7 @@ type System struct {
 	// if all the events that it needs are listed or have been seen.
 	Events []Event `json:"-"`
 	// Variations lists the legal variations of Raft that the system may exhibit. Each one turns off the
-	// rules of the spec check that it would break. A nil slice allows all of them.
+	// rules of the spec check that it would break. A nil slice allows all but [HalfQuorumCommits].
 	Variations []Variation `json:"variations,omitzero"`
 	// DisabledRules lists the rules that the system is not held to, such as "spec/vote-not-durable".
 	DisabledRules []string `json:"disabled_rules,omitempty"`
@@ -178,6 +178,7 @@ const (
 	DeferredSteps        Variation = "deferred-steps"        // Messages may be queued, reordered or dropped inside the node.
 	LateEvents           Variation = "late-events"           // Events may be reported after the messages that reflect them.
 	UnclassifiedMessages Variation = "unclassified-messages" // Messages without a kind may take part in the protocol.
+	HalfQuorumCommits    Variation = "half-quorum-commits"   // Half of the voters may commit, unless a change of members is pending.
 )
 
 // An Option is a key that scenarios can set in their [node] table. Create one with [BoolOption],

@@ -59,8 +59,13 @@ impl Configuration {
     /// enough that the other voters can't form a quorum, because the entry may have been committed
     /// by an earlier configuration. In a joint configuration, either set of voters can prevent that.
     pub(crate) fn is_durable_on(&self, holders: NodeSet) -> bool {
-        let others = self.all_voters().difference(holders);
-        self.has_quorum(holders) || !self.is_initial() && !self.has_quorum(others)
+        self.has_quorum(holders) || !self.is_initial() && self.meets_every_quorum(holders)
+    }
+
+    /// Returns `true` if the voters outside `nodes` can't form a quorum. Of an even number of voters,
+    /// half are enough for that.
+    pub(crate) fn meets_every_quorum(&self, nodes: NodeSet) -> bool {
+        !self.has_quorum(self.all_voters().difference(nodes))
     }
 
     /// Returns `true` if `nodes` includes a majority of the voters and, in a joint configuration, a

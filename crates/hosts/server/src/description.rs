@@ -80,6 +80,7 @@ pub(crate) struct Description {
     pub(crate) allows_damage: bool,
     pub(crate) restart_after_disk_error: bool,
     pub(crate) skips_sync: bool,
+    pub(crate) half_quorum_commits: bool,
     /// The patterns of the files that a power failure leaves intact.
     pub(crate) unsynced_files: &'static [&'static str],
     pub(crate) spin_loops: Vec<String>,

@@ -45,6 +45,8 @@ squall_system::named! {
         RestartAfterDiskError = "restart-after-disk-error",
         /// A node may report its log and its vote as durable without a sync.
         SkipsSync = "skips-sync",
+        /// Half of the voters may commit an entry.
+        HalfQuorumCommits = "half-quorum-commits",
         /// A power failure leaves the listed files intact.
         UnsyncedFiles = "unsynced-files",
     }
@@ -158,6 +160,7 @@ impl Server {
             }
             RelaxingKey::SingleNode => key.format_if(description.is_single_node),
             RelaxingKey::SkipsSync => key.format_if(description.skips_sync),
+            RelaxingKey::HalfQuorumCommits => key.format_if(description.half_quorum_commits),
             RelaxingKey::Volatile => key.format_if(description.is_volatile),
             RelaxingKey::StaleReads => key.format_if(description.has_stale_reads()),
             RelaxingKey::AutoJoin => key.format_if(description.auto_join),

@@ -115,7 +115,7 @@ pub(crate) struct JsonDescription {
     /// The methods whose calls the nodes report with `storage_call`.
     storage_methods: Option<Vec<String>>,
     /// The legal variations of Raft that the system may exhibit, such as `early-vote-requests`. The
-    /// default is all of them.
+    /// default is all but `half-quorum-commits`.
     variations: Option<Vec<String>>,
     /// The rules of the `spec` check that the system is not held to, such as `spec/ack-revoked`.
     disabled_rules: Option<Vec<String>>,
@@ -354,7 +354,7 @@ impl JsonDescription {
     }
 
     fn variations(&self) -> Result<&'static [RaftVariation], String> {
-        let Some(names) = &self.variations else { return Ok(&RaftVariation::ALL) };
+        let Some(names) = &self.variations else { return Ok(RaftVariation::DEFAULT) };
         let parse = |name: &String| {
             RaftVariation::named(name).ok_or_else(|| {
                 let known = RaftVariation::ALL.map(RaftVariation::name).join("`, `");

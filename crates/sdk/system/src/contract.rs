@@ -75,7 +75,7 @@ pub struct Contract {
     pub settings: SettingsSupport,
     /// The legal variations of Raft that the system may exhibit. Each one turns off the rules of
     /// the `spec` check that it would break, so a shorter list finds more bugs. The default,
-    /// [`RaftVariation::ALL`], suits any correct Raft implementation.
+    /// [`RaftVariation::DEFAULT`], suits any correct implementation that uses Raft's majorities.
     pub variations: &'static [RaftVariation],
     /// The rules of the `spec` check that the system is not held to, as signatures such as
     /// `spec/vote-not-durable`. Use this for a deliberate deviation that no variation describes.
@@ -128,7 +128,20 @@ crate::named! {
         /// Messages of kind [`crate::MessageKind::Other`] may carry votes, entries or
         /// acknowledgments.
         UnclassifiedMessages = "unclassified-messages",
+        /// A leader may commit an entry that exactly half of its voters have, such as two of four,
+        /// unless a change of members is pending or joint. Elections and reads still need a majority.
+        HalfQuorumCommits = "half-quorum-commits",
     }
+}
+
+impl RaftVariation {
+    /// All variations but [`RaftVariation::HalfQuorumCommits`], which a system has to declare.
+    pub const DEFAULT: &[RaftVariation] = {
+        let [default @ .., RaftVariation::HalfQuorumCommits] = &RaftVariation::ALL else {
+            panic!("the variations that must be declared come last")
+        };
+        default
+    };
 }
 
 crate::named! {
@@ -288,7 +301,7 @@ impl Contract {
         files: FilePrefixes::DEFAULT,
         overrides: &[],
         settings: SettingsSupport::UNKNOWN,
-        variations: &RaftVariation::ALL,
+        variations: RaftVariation::DEFAULT,
         disabled_rules: &[],
         uses_kit: false,
         server: ServerContract::NONE,

@@ -8,11 +8,13 @@
 //! * It may be restarted on a wiped or damaged disk, where a library must refuse to start.
 
 use squall_history::Outcome;
+use squall_history::linearizability::AnomalyKind;
 use squall_system::{Nanos, NodeId, NodeSet, RaftEvent};
 use squall_trace::text::format_time;
 use squall_trace::{Event, EventKind, Exemption, Violation};
 
 use super::{Checker, Release};
+use crate::advice;
 use crate::configuration::Configuration;
 use crate::invariants::member_agreement::Statement;
 
@@ -40,6 +42,10 @@ pub(super) struct Servers {
 impl Checker {
     /// Adds the facts about servers that a reader needs to the message of a violation.
     pub fn add_server_context(&self, violation: &mut Violation) {
+        if self.has_operator && violation.is(AnomalyKind::StaleRead) {
+            violation.message += advice::STALE_READS;
+        }
+
         // The events of a second group that starts late look like those of a restarted node.
         if let Some((at, node)) = self.servers.raft_restart.filter(|(at, _)| *at <= violation.at) {
             violation.message += &format!(

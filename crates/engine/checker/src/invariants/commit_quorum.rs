@@ -4,6 +4,8 @@
 //! In a correct system this node is the leader, because all others learn about commits from it. A
 //! node that has crashed still counts toward the quorum for the entries that it persisted.
 //!
+//! A system may declare that [half of the voters](Replica::has_half_quorum) are enough.
+//!
 //! In a system with [late events](squall_system::RaftVariation::LateEvents), a follower may report a
 //! commit before the leader that announced it. The follower's configuration and role may differ from
 //! the leader's, so the check waits for the leader's report.
@@ -19,11 +21,13 @@
 //! A commit index that a node recovers from disk isn't checked, up to the end of its recovered log,
 //! because the node may have crashed before it could report the commit.
 
-use squall_system::{NodeId, NodeSet, RaftEvent, RaftTerm, Role};
+use squall_system::{NodeId, NodeSet, RaftEvent, RaftTerm, RaftVariation, Role};
 
+use crate::advice;
 use crate::configuration::{Configuration, voter_list};
 use crate::per_node::PerNode;
 use crate::replica::{LogView, Replica};
+use crate::roster::Roster;
 use crate::violation_log::{NodeEvent, ViolationLog};
 
 invariant! {
@@ -64,6 +68,7 @@ impl CommitQuorum {
         &mut self,
         event: NodeEvent<'_>,
         replicas: &PerNode<Replica>,
+        roster: &Roster,
         violations: &mut ViolationLog,
     ) {
         let reporter = &replicas[event.node];
@@ -82,13 +87,31 @@ impl CommitQuorum {
         if index <= self.committed || self.announced.iter().any(is_learned) {
             return;
         }
-        self.committed = index;
+        let committed = std::mem::replace(&mut self.committed, index);
 
         if let Some(configuration) = reporter.configuration {
             self.has_checked = true;
-            check_earlier_term(event, index, configuration, replicas, violations);
-            check_durable_on_quorum(event, index, configuration, replicas, violations);
+            let allows_half = roster.allows_half_quorums();
+            let quorum = Quorum { configuration, committed, allows_half };
+            check_earlier_term(event, index, quorum, replicas, violations);
+            check_durable_on_quorum(event, index, quorum, replicas, violations);
         }
+    }
+}
+
+/// The rule by which a node counts the copies of an entry that it commits.
+#[derive(Clone, Copy)]
+struct Quorum {
+    configuration: Configuration,
+    /// The commit index before this entry.
+    committed: u64,
+    allows_half: bool,
+}
+
+impl Quorum {
+    fn is_met(self, reporter: &Replica, holders: NodeSet) -> bool {
+        self.configuration.has_quorum(holders)
+            || self.allows_half && reporter.has_half_quorum(holders, self.committed)
     }
 }
 
@@ -122,10 +145,11 @@ fn could_replace(log: &LogView, index: u64, term: u64) -> bool {
 fn check_earlier_term(
     event: NodeEvent<'_>,
     index: u64,
-    configuration: Configuration,
+    quorum: Quorum,
     replicas: &PerNode<Replica>,
     violations: &mut ViolationLog,
 ) {
+    let configuration = quorum.configuration;
     let reporter = &replicas[event.node];
     let log = &reporter.log;
     let Some(term) = log.term_at(index) else { return };
@@ -135,7 +159,7 @@ fn check_earlier_term(
 
     // The leader's first entry commits all those before it.
     if let Some((first_own, _)) = log.terms().into_iter().find(|(_, term)| *term == reporter.term)
-        && configuration.has_quorum(holders(log, first_own, configuration, replicas))
+        && quorum.is_met(reporter, holders(log, first_own, configuration, replicas))
     {
         return;
     }
@@ -174,14 +198,20 @@ fn is_leaders_commit(follower: &Replica, index: u64, replicas: &PerNode<Replica>
 fn check_durable_on_quorum(
     event: NodeEvent<'_>,
     index: u64,
-    configuration: Configuration,
+    quorum: Quorum,
     replicas: &PerNode<Replica>,
     violations: &mut ViolationLog,
 ) {
+    let configuration = quorum.configuration;
     let reporter = &replicas[event.node];
     let holders = holders(&reporter.log, index, configuration, replicas);
-    if configuration.has_quorum(holders) || is_leaders_commit(reporter, index, replicas) {
+    if quorum.is_met(reporter, holders) || is_leaders_commit(reporter, index, replicas) {
         return;
+    }
+
+    let mut advice = String::new();
+    if reporter.has_half_quorum(holders, quorum.committed) {
+        advice = advice::declare(RaftVariation::HalfQuorumCommits);
     }
 
     let others = configuration.all_voters().difference(holders);
@@ -193,7 +223,7 @@ fn check_durable_on_quorum(
         &evidence,
         format!(
             "n{} committed index {index} without a quorum: the entry is durable on {} \
-             ({configuration})",
+             ({configuration}){advice}",
             event.node,
             voter_list(holders)
         ),

@@ -22,7 +22,7 @@ use squall_system::{ClientId, Key, NodeId, NodeSet, Op, Output, RaftTerm};
 use squall_trace::{DiskContents, Violation};
 
 use crate::committed::{Committed, CommittedEntry};
-use crate::configuration::{Configuration, voter_list};
+use crate::configuration::voter_list;
 use crate::roster::Roster;
 use crate::state_digests::StateDigests;
 use crate::violation_log::ViolationLog;
@@ -112,7 +112,6 @@ impl Durability {
             return;
         }
 
-        let configuration = roster.configuration();
         let mut lost: BTreeMap<(Kind, &Key), (Vec<&Operation>, String)> = BTreeMap::new();
         for operation in &history.operations {
             let Some(index) = acknowledged_at(operation) else { continue };
@@ -120,7 +119,7 @@ impl Durability {
             {
                 Some((Kind::AckedNotCommitted, never_committed(index)))
             } else {
-                self.check_index(index, configuration, committed, states)
+                self.check_index(index, roster, committed, states)
             };
             let Some((kind, message)) = found else { continue };
             let entry =
@@ -164,7 +163,7 @@ impl Durability {
     fn check_index(
         &self,
         index: u64,
-        configuration: &Configuration,
+        roster: &Roster,
         committed: &Committed,
         states: &StateDigests,
     ) -> Option<(Kind, String)> {
@@ -173,10 +172,16 @@ impl Durability {
             return unknown.then(|| (Kind::AckedNotCommitted, never_committed(index)));
         };
 
+        let configuration = roster.configuration();
+        let is_durable_on = |holders| {
+            configuration.is_durable_on(holders)
+                || roster.allows_half_quorums() && configuration.meets_every_quorum(holders)
+        };
+
         let voters = configuration.all_voters();
         let holders: NodeSet =
             voters.iter().filter(|&node| self.holds(node, entry, states)).collect();
-        if configuration.is_durable_on(holders) {
+        if is_durable_on(holders) {
             return None;
         }
 
@@ -185,12 +190,12 @@ impl Durability {
         let corrupted = refused.iter().filter(|node| {
             self.damaged.get(node).is_some_and(|last| *last >= index || !configuration.is_initial())
         });
-        if configuration.is_durable_on(holders.union(corrupted.collect())) {
+        if is_durable_on(holders.union(corrupted.collect())) {
             return None;
         }
 
         let place = format!("index {index} (term {})", RaftTerm(entry.term));
-        if configuration.is_durable_on(holders.union(refused)) {
+        if is_durable_on(holders.union(refused)) {
             let message = format!(
                 "{place}, but at the end it can be recovered on {}; recovery fails on {} \
                  ({configuration})",

@@ -223,6 +223,10 @@ pub(super) struct DescriptionFile {
     /// `spec/sync-skipped`. Anything that it then loses in a power failure still fails the run.
     #[serde(default)]
     pub(super) skips_sync: bool,
+    /// Whether a leader may commit an entry that exactly half of its voters have, such as two of four,
+    /// unless a change of members is pending. Elections and reads must still need a majority.
+    #[serde(default)]
+    pub(super) half_quorum_commits: bool,
     /// The files and directories that the server doesn't sync by design, relative to its data
     /// directory. `*` stands for any text. A power failure leaves them intact, and still tests all others.
     #[serde(default)]

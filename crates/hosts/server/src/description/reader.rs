@@ -194,6 +194,7 @@ impl Reader {
             allows_damage: file.faults.damage.unwrap_or(true),
             restart_after_disk_error: file.restart_after_disk_error,
             skips_sync: file.skips_sync,
+            half_quorum_commits: file.half_quorum_commits,
             unsynced_files: self.unsynced_files(file),
             spin_loops: file.spin_loops.clone(),
             expected_exits: self.expected_exits(file),

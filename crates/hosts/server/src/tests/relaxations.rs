@@ -15,6 +15,9 @@ fn examples(key: RelaxingKey) -> (&'static str, &'static str) {
         RelaxingKey::SingleNode => ("single-node = true", "single-node = false"),
         RelaxingKey::Volatile => ("volatile = true", "volatile = false"),
         RelaxingKey::SkipsSync => ("skips-sync = true", "skips-sync = false"),
+        RelaxingKey::HalfQuorumCommits => {
+            ("half-quorum-commits = true", "half-quorum-commits = false")
+        }
         RelaxingKey::UnsyncedFiles => ("unsynced-files = ['uploads']", "unsynced-files = []"),
         RelaxingKey::MaxValueBytes => ("max-value-bytes = 100", ""),
         RelaxingKey::FirstStartFaults => {

@@ -169,6 +169,8 @@ pub(super) struct Knowledge {
     pub(super) has_sent: bool,
     /// Whether an opaque message has been delivered.
     pub(super) has_opaque: bool,
+    /// Whether a message of kind `Other` has been delivered.
+    pub(super) has_unclassified: bool,
     /// The event that started this incarnation of the node.
     pub(super) started: Moment,
     /// The highest term in any delivered message, excluding terms that a pre-vote only proposed.
@@ -588,6 +590,7 @@ impl Knowledge {
         }
 
         self.has_snapshot |= kind == Snapshot;
+        self.has_unclassified |= kind == Other;
         let is_current = term == state.term || term > state.term && state.role != Role::Leader;
         if is_current && matches!(kind, AppendResponse | HeartbeatResponse | VoteResponse) {
             peer.responded_to = peer.responded_to.max(message.responds_to);

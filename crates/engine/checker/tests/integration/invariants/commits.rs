@@ -30,6 +30,35 @@ fn committed_entry_must_be_durable_on_quorum() {
 }
 
 #[test]
+fn half_of_the_voters_are_enough_if_declared_and_no_change_is_under_way() {
+    let held_by_two = |mut run: Run, voters: &[u64], outgoing: &[u64]| {
+        run.conf(1, 0, voters, outgoing).lead(1, 1);
+        run.append(1, 1, 1).sync(1, 1).append(2, 1, 1).sync(2, 1);
+        run
+    };
+    let is_rejected = |run: &mut Run| {
+        let mut violations = run.commit(1, 1).checker.violations().iter();
+        let found = violations.find(|found| found.signature == "commit-quorum/not-durable");
+        found.map(|found| found.message.contains("`half-quorum-commits`"))
+    };
+    let four = &[1, 2, 3, 4];
+
+    assert_eq!(is_rejected(&mut held_by_two(Run::with_half_quorums(), four, &[])), None);
+    assert_eq!(is_rejected(&mut held_by_two(Run::with_log(), four, &[])), Some(true));
+
+    // No declaration allows these, so none is named.
+    let mut five = held_by_two(Run::with_half_quorums(), &[1, 2, 3, 4, 5], &[]);
+    assert_eq!(is_rejected(&mut five), Some(false));
+    let mut joint = held_by_two(Run::with_half_quorums(), four, &[1, 2, 3]);
+    assert_eq!(is_rejected(&mut joint), Some(false));
+
+    let mut pending = held_by_two(Run::with_half_quorums(), four, &[]);
+    let kind = squall_system::EntryKind::Conf;
+    pending.report(1, squall_system::RaftEvent::Append { index: 2, term: 1, kind, digest: 7 });
+    assert_eq!(is_rejected(&mut pending), Some(false));
+}
+
+#[test]
 fn follower_may_report_a_commit_of_its_leaders_configuration_first() {
     let committed_by = |node| {
         let mut run = held(&[1, 2]);

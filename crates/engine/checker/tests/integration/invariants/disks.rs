@@ -227,6 +227,26 @@ fn acknowledged_write_must_be_on_quorum_of_disks() {
 }
 
 #[test]
+fn half_of_the_disks_are_enough_if_half_of_the_voters_may_commit() {
+    let loses_write = |mut run: Run, copies: u64| {
+        run.start(4).conf(1, 0, &[1, 2, 3, 4], &[]).lead(1, 1);
+        for node in 1..=4 {
+            run.append(node, 1, 1).sync(node, 1);
+        }
+        run.commit(1, 1).apply(1, 1, 1, 5);
+        for node in 1..=4 {
+            run.final_disk(node, if node <= copies { &[(1, 101)] } else { &[] });
+        }
+
+        let verdict = run.checker.finish(&acknowledged(1), SearchLimits::new(1000));
+        verdict.violations().iter().any(|found| found.signature == "durability/acked-write-lost")
+    };
+    assert!(!loses_write(Run::with_half_quorums(), 2));
+    assert!(loses_write(Run::with_half_quorums(), 1));
+    assert!(loses_write(Run::with_log(), 2));
+}
+
+#[test]
 fn write_that_was_acknowledged_before_the_final_reads_cannot_be_committed_after_them() {
     let with = |is_late: bool| {
         let cluster_recovered = || EventKind::Phase { name: Phase::FinalReads };

@@ -56,6 +56,18 @@ impl Run {
         Run::with_contract(declared, SystemContract::new(&contract, &PortableSettings::default()))
     }
 
+    /// Like [`Run::with_log`], for a system whose commits need only half of the voters.
+    pub(crate) fn with_half_quorums() -> Run {
+        let contract = Contract {
+            restart: RestartContract::Durable,
+            variations: &[squall_system::RaftVariation::HalfQuorumCommits],
+            disabled_rules: &["spec/*"],
+            ..Contract::MINIMAL
+        };
+        let contract = SystemContract::new(&contract, &PortableSettings::default());
+        Run::with_contract(Run::with_log().declared, contract)
+    }
+
     /// Creates a run of servers that are ready, and report their log. `adjust` may change their contract.
     pub(crate) fn of_servers(adjust: impl FnOnce(&mut SystemContract)) -> Run {
         Run::of_ready_servers(DECLARED.union(RaftEventKinds::of(&[RaftEventKind::Append])), adjust)

@@ -394,6 +394,57 @@ fn installed_snapshot_was_received() {
 }
 
 #[test]
+fn stream_may_have_carried_a_snapshot() {
+    let installed_after = |name| {
+        let mut cluster = led();
+        cluster.deliver(1, 3, MessageSummary::new(Other).with_name(name));
+        cluster.report(3, RaftEvent::SnapshotInstalled { index: 1, term: Some(1), digest: None });
+        cluster
+    };
+    installed_after(MessageSummary::STREAM_DATA).conforms();
+    installed_after("TcpSyn").breaks("snapshot-unjustified");
+    assert!(last_message(&installed_after("Chunk")).contains("`unclassified-messages`"));
+}
+
+fn last_message(cluster: &Cluster) -> &str {
+    let mut violations = cluster.checker.violations().iter();
+    &violations.rfind(|found| found.signature.check_name() == "spec").unwrap().message
+}
+
+#[test]
+fn violation_names_the_variation_that_would_allow_it() {
+    let mut cluster = led();
+    cluster.send(1, 3, heartbeat(1, 1)).breaks("heartbeat-overcommits");
+    let advice = "; declaring `uncapped-heartbeats` allows this, which is safe if a follower";
+    assert!(last_message(&cluster).contains(advice), "{}", last_message(&cluster));
+}
+
+#[test]
+fn half_of_the_voters_may_commit_if_declared_but_not_during_a_change() {
+    // The fourth voter joins at index 2, which three voters have. Only n1 and n2 have index 3.
+    let grown = |contract: &Contract, commits_change: bool| {
+        let mut cluster = led_with(contract);
+        cluster.replicate(2, 2).deliver(1, 3, append(1, (0, 0), 2, 0)).role(3, Follower, 1);
+        cluster.append(3, 1, 1).append(3, 2, 1).sync(3).deliver(3, 1, ack(1, 2));
+        cluster.configure(1, 2, &[1, 2, 3, 4], &[]);
+        if commits_change {
+            cluster.commit(1, 2);
+        }
+        cluster.replicate(2, 3);
+        cluster
+    };
+    let declared = allowing(&[RaftVariation::HalfQuorumCommits]);
+
+    grown(&declared, true).commit(1, 3).conforms();
+    grown(&declared, false).commit(1, 3).breaks("commit-unjustified");
+    grown(&declared, true).append(1, 4, 1).sync(1).commit(1, 4).breaks("commit-unjustified");
+
+    let mut undeclared = grown(&STRICT, true);
+    undeclared.commit(1, 3).breaks("commit-unjustified");
+    assert!(last_message(&undeclared).contains("`half-quorum-commits`"));
+}
+
+#[test]
 fn leader_commits_what_a_quorum_acknowledged_in_its_term() {
     led().offer(2, 2).sync(2).send(2, 1, ack(1, 2)).commit(1, 2).breaks("commit-unjustified");
     reelected().commit(1, 3).breaks("commit-unjustified");

@@ -1,0 +1,34 @@
+//! The clauses with which a violation names the declaration that would make it legal.
+//!
+//! The violation may be a real bug, so each clause also says when the declaration is safe.
+
+use squall_system::RaftVariation;
+
+/// The clause for a server that reports a write as durable without a sync.
+pub(crate) const SKIPS_SYNC: &str = "; declaring `skips-sync` allows this, which is safe if the \
+                                     server may lose acknowledged writes in a power failure";
+
+/// The clause for a server's stale read.
+pub(crate) const STALE_READS: &str = "; declaring `stale-reads` allows this, which is safe if the \
+                                      server documents that this read may be stale";
+
+/// Returns the clause for a step that `variation` allows. It begins with a semicolon.
+pub(crate) fn declare(variation: RaftVariation) -> String {
+    use RaftVariation::*;
+    let condition = match variation {
+        EarlyVoteRequests => "a candidate only counts its own vote once that is durable",
+        EarlyElections => "the node campaigns early by design, and no read relies on a lease",
+        LateElections => "some other voter always campaigns",
+        DisruptiveVotes => "no read relies on a lease",
+        SelectiveVotes => "some candidate can always win",
+        UncappedHeartbeats => "a follower only commits entries that match its leader's",
+        RedundantSnapshots => "the follower keeps every entry that it has acknowledged",
+        EarlyTransfers => "the successor still has to win an election",
+        ExtendedLeases => "no other leader can be elected during a lease",
+        DeferredSteps => "the node only handles its messages later, in another task",
+        LateEvents => "the node has taken each step in time, and only reports it later",
+        UnclassifiedMessages => "a message of kind `Other` has carried it",
+        HalfQuorumCommits => "elections and reads still need a majority",
+    };
+    format!("; declaring `{}` allows this, which is safe if {condition}", variation.name())
+}
