@@ -74,6 +74,9 @@ pub(crate) fn projects(sh: &Shell) -> Result<()> {
         cmd!(sh, "cargo check --features cli --all-targets")
             .env_remove("CARGO_TARGET_DIR")
             .run()?;
+        if name == "raft-rs" {
+            variants(sh)?;
+        }
         sh.remove_path(dir.join("target"))?;
     }
 
@@ -82,6 +85,34 @@ pub(crate) fn projects(sh: &Shell) -> Result<()> {
     cmd!(sh, "{squall} init {dir} --in-process hashicorp-raft --squall {root}").run()?;
     cmd!(sh, "go -C {dir} mod tidy").run()?;
     Ok(cmd!(sh, "go -C {dir} test").env("SQUALL", &squall).run()?)
+}
+
+/// Applies each patch in `xtask/variants` to the raft-rs project in the current directory. The project's
+/// own tests must pass, and must fail once the patch's bug is switched on.
+fn variants(sh: &Shell) -> Result<()> {
+    cmd!(sh, "cargo add tokio --features io-util").run()?;
+    for (name, file) in
+        [("group-commit", "src/flusher.rs"), ("tcp-snapshots", "tests/simulation/snapshots.rs")]
+    {
+        let patch = repo::root().join(format!("xtask/variants/{name}.patch"));
+        let test = || {
+            let command = cmd!(sh, "cargo test --test simulation -- survives_all survives_faults")
+                .env("CI", "1");
+            command.env("SQUALL_SEEDS", "50").env_remove("CARGO_TARGET_DIR")
+        };
+
+        cmd!(sh, "git apply {patch}").run()?;
+        test().run()?;
+
+        let correct = sh.read_file(file)?;
+        sh.write_file(file, correct.replace("HAS_BUG: bool = false", "HAS_BUG: bool = true"))?;
+        let output = test().ignore_status().read()?;
+        ensure!(output.contains("test result: FAILED"), "the tests missed the bug in {name}");
+
+        sh.write_file(file, correct)?;
+        cmd!(sh, "git apply --reverse {patch}").run()?;
+    }
+    Ok(())
 }
 
 /// Tests the ecosystem workspace, which is kept separate because its dependencies are slow to

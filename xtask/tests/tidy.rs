@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use toml::{Table, Value};
-use xshell::Shell;
+use xshell::{Shell, cmd};
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 
@@ -393,4 +393,19 @@ fn cycles_through_children_and_reexports_are_reported() {
     ];
     let modules = modules.map(|(path, text)| (path.to_owned(), text.to_owned()));
     assert_eq!(Vec::from_iter(top_level_cycles(&modules.into())), ["plan record"]);
+}
+
+#[test]
+fn variants_apply_to_the_raft_rs_example() {
+    let sh = Shell::new().unwrap();
+    let patches = sh.read_dir(Path::new(ROOT).join("xtask/variants")).unwrap();
+    assert!(!patches.is_empty());
+
+    // Git doesn't follow the example's symbolic links.
+    let copy = sh.create_temp_dir().unwrap();
+    sh.change_dir(copy.path());
+    cmd!(sh, "cp -RL {ROOT}/crates/examples/raft-rs-kv/. .").quiet().run().unwrap();
+    for patch in patches {
+        cmd!(sh, "git apply --check {patch}").quiet().run().unwrap();
+    }
 }
