@@ -2,7 +2,7 @@
 
 use squall_scenario::Scenario;
 use squall_simulator::shrink::{ShrinkResult, shrink};
-use squall_trace::{InconclusiveCause, Verdict};
+use squall_trace::{InconclusiveCause, Status, Verdict};
 
 use crate::partial_reports::Reticent;
 use crate::scripted::{Run, scenario};
@@ -34,6 +34,17 @@ fn bounds_apply_within_the_time_window() {
     ] {
         assert_eq!(outcome(&assertion.replace("LEADER", leader)), expected, "{assertion}");
     }
+}
+
+#[test]
+fn known_match_does_not_hide_a_later_one() {
+    let text = format!(
+        "{CRASH_LEADER}\nassert = [{{ never = 'k:raft.role \"is leader\"' }}]
+        failure = [{{ name = 'first', reason = 'x', signatures = ['assertion/*'], events = ['t:0ms..500ms'], within = '1ms' }}]"
+    );
+    let verdict = Run::new(&text, &[]).report.verdict;
+    let statuses = Vec::from_iter(verdict.violations().iter().map(|found| found.status.clone()));
+    assert_eq!(statuses, [Status::New, Status::Known("first".to_owned())]);
 }
 
 #[test]

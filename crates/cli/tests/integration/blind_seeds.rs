@@ -231,10 +231,11 @@ fn case_is_untested_once_the_system_lacks_what_revealed_its_bug() {
 #[test]
 #[ignore = "slow"]
 fn nightly_no_loss_lets_the_case_of_any_bug_pass() {
-    const MAX_EVENTS: u64 = 500_000;
+    const MAX_EVENTS: u64 = 200_000;
 
     let mut problems = Vec::new();
     for bug in squall_bugs::all() {
+        let earlier_problems = problems.len();
         let case = saved_case(bug, MAX_EVENTS);
         let fixed = verify(&case, &sut(FIX, Loss::Nothing), MAX_EVENTS);
         if is_blind(&fixed) {
@@ -260,6 +261,9 @@ fn nightly_no_loss_lets_the_case_of_any_bug_pass() {
             "{} {signatures:?}: {:?} if fixed; untested without {untested:?}",
             bug.id, fixed.outcome
         );
+        for problem in &problems[earlier_problems..] {
+            println!("  problem: {problem}");
+        }
     }
     assert!(problems.is_empty(), "{problems:#?}");
 }

@@ -174,16 +174,20 @@ fn library_violations(kind: Kind, failures: Vec<Failure>, entry: &str) -> Vec<Vi
     violations.filter(|violation| violation.signature.starts_with("sut/")).cloned().collect()
 }
 
+fn suggested_entry(violation: &Violation) -> String {
+    format!(
+        "[[failure]]\nname = 'first'\nreason = 'x'\nsignatures = ['{}']\nevents = ['{}']",
+        violation.signature,
+        violation.wording().unwrap().to_filter(),
+    )
+}
+
 #[test]
 fn entry_for_one_failure_of_a_library_does_not_hide_another() {
     for kind in [Kind::Assertion, Kind::Panic, Kind::Halt] {
         check_pairs(32, kind != Kind::Assertion, |pair| {
             let first = library_violations(kind, vec![pair.known.clone()], "").remove(0);
-            let entry = pair.complete(&format!(
-                "[[failure]]\nname = 'first'\nreason = 'x'\nsignatures = ['{}']\nevents = ['{}']",
-                first.signature,
-                first.wording().unwrap().to_filter(),
-            ));
+            let entry = pair.complete(&suggested_entry(&first));
 
             let found = library_violations(kind, pair.failures(), &entry);
             let statuses = Vec::from_iter(found.iter().map(|violation| violation.status.clone()));
@@ -191,6 +195,24 @@ fn entry_for_one_failure_of_a_library_does_not_hide_another() {
             assert_eq!(found[0].at / MILLISECOND / 100, pair.new.at_millis / 100, "{kind:?}");
         });
     }
+}
+
+#[test]
+fn new_failure_is_found_long_after_a_known_one() {
+    // Each repeat is an event, and a run ends 200,000 events after a new violation.
+    let failure = |at_millis, message: &str, repeats| Failure {
+        node: 1,
+        at_millis,
+        message: message.to_owned(),
+        repeats,
+        has_evidence: false,
+    };
+    let mut failures = Vec::from_iter((1..=220).map(|at| failure(at, "known", 1000)));
+    let first = library_violations(Kind::Assertion, failures[..1].to_vec(), "").remove(0);
+    failures.push(failure(900, "new", 1));
+
+    let found = library_violations(Kind::Assertion, failures, &suggested_entry(&first));
+    assert_eq!((&found[0].status, found[0].at / MILLISECOND), (&Status::New, 900));
 }
 
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]

@@ -192,3 +192,20 @@ impl ViolationLog {
         (found, overflow)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::liveness::Liveness;
+
+    #[test]
+    fn list_that_loses_a_violation_casts_doubt_on_the_run() {
+        let mut list = ViolationList { kept: Vec::new(), bytes: MAX_BYTES - VIOLATION_BYTES };
+        list.push(Violation::new(Liveness::NoAnswer, String::new()));
+        assert!(!list.has_overflowed());
+
+        list.push(Violation::new(Liveness::NoAnswer, String::new()));
+        let (kept, doubt) = list.finish();
+        assert_eq!((kept.len(), doubt.unwrap().cause), (1, InconclusiveCause::RunLimit));
+    }
+}
