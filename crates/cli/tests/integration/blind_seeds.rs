@@ -4,7 +4,7 @@
 use squall::internal::guard::{self, Budget};
 use squall::internal::planned_run::PlannedRun;
 use squall::internal::recording::case_recording;
-use squall::internal::verification::{CaseResult, Outcome};
+use squall::internal::verification::{Blindness, CaseResult, Outcome};
 use squall::scenario::ScenarioSource;
 use squall::{InjectedBug, Sut};
 use squall_bugs::{BuggyConfig, BuggyNode, Effects, InjectionPoint, NodeInput};
@@ -205,6 +205,7 @@ fn case_is_untested_once_the_system_lacks_what_revealed_its_bug() {
 
     for (id, lost) in [
         ("vote-not-persisted", "restart"),
+        ("vote-not-persisted", "raft.vote"),
         ("send-before-persist", "raft.persisted"),
         ("send-before-persist", "spec"),
     ] {
@@ -238,7 +239,10 @@ fn nightly_no_loss_lets_the_case_of_any_bug_pass() {
         let earlier_problems = problems.len();
         let case = saved_case(bug, MAX_EVENTS);
         let fixed = verify(&case, &sut(FIX, Loss::Nothing), MAX_EVENTS);
-        if is_blind(&fixed) {
+
+        // A case with a fault that makes any node fail in the same way can't show the fix.
+        let is_excused = matches!(fixed.outcome, Outcome::BlindGuard(Blindness::Exempt(_)));
+        if is_blind(&fixed) && !is_excused {
             problems.push(format!("{} after its fix: {:?}", bug.id, fixed.outcome));
         }
 

@@ -121,7 +121,7 @@ pub struct FailureRate {
     /// The fewest faults and scripted operations that took place in a seed that failed. A run with
     /// fewer has not tested the case, so its pass is no evidence of a fix.
     pub actions: u64,
-    /// The settings, kinds of fault and IDs of faults in the case that the system didn't support when
+    /// The settings, kinds of fault or event, and IDs of faults that the system didn't support when
     /// the rate was measured. The bug doesn't need these. `None` in a format before 1.4.
     pub unsupported: Option<BTreeSet<String>>,
 }

@@ -12,8 +12,8 @@ use squall_scenario::{
     Case, CaseOrigin, Expectation, FailureRate, GuardKind, KnownFailure, Scenario,
 };
 use squall_simulator::{EffectivePlan, RunReport, UnsupportedFeature, shrink};
-use squall_system::RestartContract;
-use squall_trace::{CheckId, FaultKind};
+use squall_system::{RaftEventKinds, RestartContract};
+use squall_trace::{CheckCategory, CheckId, FaultKind, SignaturePattern};
 
 use crate::Sut;
 use crate::internal::lookup::ScenarioFile;
@@ -186,10 +186,10 @@ pub(crate) fn find_origin(case: &Case, saved: &PlannedRun) -> Result<CaseOrigin,
     Err(CaseOrigin { scenario: DEFAULT_ORIGIN.to_owned(), ..origin })
 }
 
-/// A setting or a fault of a case that a system doesn't support.
+/// A setting or a fault of a case, or a kind of event, that a system doesn't support.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Unsupported {
-    /// The scenario key, the kind of fault, or the ID of one fault.
+    /// The scenario key, the kind of fault or event, or the ID of one fault.
     pub(crate) name: String,
     /// The kind of the fault, if the name is its ID.
     pub(crate) fault: Option<FaultKind>,
@@ -219,7 +219,25 @@ pub(crate) fn unsupported(case: &Case, sut: &Sut) -> Vec<Unsupported> {
         let name = FINAL_POWER_FAILURE.to_owned();
         parts.push(Unsupported { name, fault: None, reason: "its nodes cannot restart" });
     }
+
+    // A rule may use more kinds of event than it requires. For example, `spec/sync-skipped` only
+    // examines votes if they are reported.
+    if case.scenario.expect.signatures.iter().any(is_found_in_raft_events) {
+        for kind in RaftEventKinds::ALL.difference(contract.raft_events).iter() {
+            let reason = "it doesn't report that kind of event, which the bug's check may need";
+            parts.push(Unsupported { name: kind.name().to_owned(), fault: None, reason });
+        }
+    }
     parts
+}
+
+/// Returns `true` if only Raft events can reveal a `bug`.
+fn is_found_in_raft_events(bug: &SignaturePattern) -> bool {
+    bug.checks().all(|check| match check.category() {
+        CheckCategory::Protocol => true,
+        CheckCategory::Divergence => check.awaited_by().is_none(),
+        _ => false,
+    })
 }
 
 /// Returns the number of faults that have started, and are not known to have had no effect.

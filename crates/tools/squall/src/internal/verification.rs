@@ -25,8 +25,8 @@ use squall_simulator::RunReport;
 use squall_trace::text::{format_overrides, shell_quote};
 use squall_trace::{Question, Tally, TestVerdict};
 
+pub use self::finding::{Blindness, has_bug, unreached_requirements};
 use self::finding::{Finding, finding};
-pub use self::finding::{has_bug, unreached_requirements};
 pub use self::outcome::Outcome;
 use self::outcome::decide;
 pub use self::search::FailedSeed;
