@@ -893,7 +893,6 @@ impl<'a> Search<'a> {
         // Limit the run's length. Most passing candidates would run far longer than the failure takes.
         let mut plan = crate::build_plan(&candidate.scenario, candidate.seed);
         let limits = &mut plan.scenario.limits;
-        let events = self.best.size.events;
         let is_limited = !self.may_have_any_size(&candidate);
         if is_limited {
             self.limit_length(limits, weight_max);
@@ -902,7 +901,7 @@ impl<'a> Search<'a> {
         limits.events_max = whole_run_max.min(events_max);
 
         // In a long run of a library, the linearizability search can take longer than the simulation.
-        let skips_search = events > LONG_RUN_EVENTS
+        let skips_search = self.best.size.events > LONG_RUN_EVENTS
             && !self.contract.is_expensive
             && self.best.signature.check() != Some(CheckId::Linearizable);
         if skips_search {

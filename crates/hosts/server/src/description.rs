@@ -210,8 +210,7 @@ pub(crate) struct Subject {
 impl Description {
     /// Returns the names under which the forbidden lines and the test programs fail as assertions.
     pub(crate) fn assertion_names(&self) -> BTreeSet<String> {
-        let mut names =
-            BTreeSet::from_iter(self.log.forbidden.iter().map(|(name, _)| name.clone()));
+        let mut names = BTreeSet::from_iter(self.log.forbidden.keys().cloned());
         names.extend(self.actions.workload.as_ref().map(|_| "workload".to_owned()));
         names.extend(self.actions.check.as_ref().map(|_| "check".to_owned()));
         names
