@@ -33,6 +33,12 @@ const TIME_AFTER_TASKS: u64 = 15;
 /// may have to elect a leader first.
 const TIME_TO_FALL_BEHIND: u64 = 10;
 
+/// The time for which a leader is cut off so that another takes over, in multiples of the timescale.
+const TIME_TO_FAIL_OVER: u64 = 6;
+
+/// The time in which a node catches up after a partition, in multiples of the timescale.
+const TIME_TO_REJOIN: u64 = 3;
+
 /// The number of writes after which a node that has missed them is likely to need a snapshot.
 const WRITES_PER_SNAPSHOT: u64 = 30;
 
@@ -90,7 +96,7 @@ impl BasicTest {
         match self {
             Self::LeaderCrash => "The leader is killed, and another node must take over.",
             Self::Partition => {
-                "The leader is cut off for a while, and misses a deletion and many writes."
+                "A leader is cut off, and misses many writes. One replaces its entries, and restarts."
             }
             Self::GracefulStop => "The leader stops gracefully, and starts again.",
             Self::PowerFailure => {
@@ -134,6 +140,8 @@ impl BasicTest {
 struct Test {
     /// The number of voters, unless it is the usual one.
     nodes: Option<u64>,
+    /// The number of clients, unless it is one.
+    clients: Option<u64>,
     /// The time that the faults take, or `None` if the cluster only has to start.
     duration: Option<Nanos>,
     /// Whether the `keys` have a script of operations, instead of the usual workload.
@@ -213,6 +221,7 @@ impl Server {
         let about = kind.about();
         let timescale = self.calibration.timescale;
         let nodes = test.nodes.unwrap_or(self.description.usual_nodes());
+        let clients = test.clients.unwrap_or(1);
         let tiers = self.description.tier_counts();
         let timeout = format_duration(2 * timescale);
         let workload = self.workload_keys(kind, test);
@@ -230,7 +239,7 @@ impl Server {
              theme = '{name}'
              cluster.nodes = {nodes}
              cluster.tiers = {tiers}
-             cluster.clients = 1
+             cluster.clients = {clients}
              limits.duration = '{duration}'
              limits.probe = 0
              limits.available-within = '0s'
@@ -293,10 +302,8 @@ impl Server {
             BasicTest::LeaderCrash if may_lose_node => Some(self.loss_test(&["leader"])),
             BasicTest::LeaderCrash => restarts
                 .then(|| self.fault_test(outage, "crash", "target = 'leader', how = 'kill'")),
-            BasicTest::Partition
-                if is_cluster && description.has_clients() && description.capabilities().delete =>
-            {
-                Some(self.lag_test())
+            BasicTest::Partition if is_cluster && description.has_clients() => {
+                Some(self.partition_test())
             }
             BasicTest::Partition => {
                 is_cluster.then(|| self.fault_test(outage, "partition", "shape = 'isolate-leader'"))
@@ -342,33 +349,70 @@ impl Server {
         Test::lasting(self.calibration.timescale, losses.collect())
     }
 
-    /// Returns a test in which the leader is cut off, and misses a deletion and enough writes to need a
-    /// snapshot. A node that merges a snapshot into its state then keeps the deleted key.
-    fn lag_test(&self) -> Test {
-        let timescale = self.calibration.timescale;
-        let operation = |keys: &str| format!("[[op]]\nclient = 1\noptional = true\n{keys}\n");
-        let put = |key: &str, value: u64| format!("put = {{ key = '{key}', value = '1.{value}' }}");
-
+    /// Returns a test in which a leader is cut off, so that it needs a snapshot, and then another, so that
+    /// it has to replace entries.
+    fn partition_test(&self) -> Test {
         // The cluster has formed once an operation has needed a quorum. A read is retried until then, but
         // it may be local, and an early write may end with an error.
         let formation = format_duration(self.calibration.formation);
-        let mut keys = self.frequent_snapshots();
-        keys += &operation("at = '0s'\nget = { key = 'old' }");
-        keys += &operation(&format!("at = '0s'\n{}", put("old", 0)));
-        keys += &operation(&format!("at = '{formation}'\n{}", put("old", 1)));
+        let mut keys = operation(1, "at = '0s'\nget = { key = 'old' }");
+        keys += &operation(1, &format!("at = '0s'\n{}", put("old", 0)));
+        keys += &operation(1, &format!("at = '{formation}'\n{}", put("old", 1)));
+
+        let mut start = 2;
+        if self.description.capabilities().delete {
+            keys = self.frequent_snapshots() + &keys + &self.missed_deletion(start);
+            start += TIME_TO_FALL_BEHIND + TIME_TO_REJOIN;
+        }
+        keys += &self.replaced_entries(start);
+
+        let end = start + TIME_TO_FAIL_OVER + TIME_TO_REJOIN;
+        let clients = Some(1 + self.description.usual_nodes());
+        Test { is_scripted: true, clients, ..Test::lasting(end * self.calibration.timescale, keys) }
+    }
+
+    /// Returns the steps in which the leader is cut off after this many `timeouts`, and misses a deletion and
+    /// enough writes to need a snapshot. A node that merges a snapshot into its state then keeps the deleted key.
+    fn missed_deletion(&self, timeouts: u64) -> String {
+        let length = format_duration(TIME_TO_FALL_BEHIND * self.calibration.timescale);
+        let isolation = format!("for = '{length}', shape = 'isolate-leader'");
+        let mut keys = self.fault(timeouts, "partition", &isolation);
 
         // The first attempts may go to the old leader, and time out.
-        let length = format_duration(TIME_TO_FALL_BEHIND * timescale);
-        keys += &self.fault(2, "partition", &format!("for = '{length}', shape = 'isolate-leader'"));
-        keys += &operation("when = 'k:fault.start'\ndelete = { key = 'old' }");
+        keys += &operation(1, "when = 'k:fault.start'\ndelete = { key = 'old' }");
         for _ in 1..self.description.usual_nodes() {
-            keys += &operation("at = '0s'\ndelete = { key = 'old' }");
+            keys += &operation(1, "at = '0s'\ndelete = { key = 'old' }");
         }
         for number in 0..WRITES_PER_SNAPSHOT {
-            keys += &operation(&format!("at = '0s'\n{}", put("new", number + 2)));
+            keys += &operation(1, &format!("at = '0s'\n{}", put("new", number + 2)));
         }
+        keys
+    }
 
-        Test { is_scripted: true, ..Test::lasting(TIME_TO_FALL_BEHIND * timescale, keys) }
+    /// Returns the steps in which the leader is cut off after this many `timeouts`, and accepts a write that
+    /// it can't commit. Once its successor has replaced that entry, every node has to read its log back.
+    fn replaced_entries(&self, timeouts: u64) -> String {
+        let timescale = self.calibration.timescale;
+        let length = format_duration(TIME_TO_FAIL_OVER * timescale);
+        let isolation = format!("for = '{length}', shape = 'isolate-leader'");
+        let mut keys = self.fault(timeouts, "partition", &isolation) + "id = 'depose'\n";
+
+        // Nobody knows which node leads, so each gets a write from a client of its own. A successor that appends
+        // no entry of its own needs a later write too.
+        let failover = format_duration(TIME_TO_FAIL_OVER * timescale / 2);
+        let cut = "event = 'k:fault.start fault:depose'";
+        for node in 1..=self.description.usual_nodes() {
+            let pending = put(&format!("pending{node}"), node);
+            keys += &operation(node + 1, &format!("when = {{ {cut} }}\nto = 'n{node}'\n{pending}"));
+        }
+        let later = put("later", 0);
+        keys += &operation(2, &format!("when = {{ {cut}, after = '{failover}' }}\n{later}"));
+
+        if !self.description.is_volatile {
+            let rejoined = timeouts + TIME_TO_FAIL_OVER + TIME_TO_REJOIN;
+            keys += &self.fault(rejoined, "crash", "for = '1ms', target = 'all', how = 'kill'");
+        }
+        keys
     }
 
     fn large_values_test(&self) -> Option<Test> {
@@ -664,6 +708,16 @@ fn position_for_frequent_snapshots(alternatives: &[String]) -> usize {
         Some((alternative.parse::<NonZeroU64>().ok()?, position))
     });
     numbers.min().map_or(alternatives.len().min(2), |(_, position)| position)
+}
+
+/// Returns an optional step in the script of a `client`.
+fn operation(client: u64, keys: &str) -> String {
+    format!("[[op]]\nclient = {client}\noptional = true\n{keys}\n")
+}
+
+/// Returns the action of a step that writes a value with this `number`.
+fn put(key: &str, number: u64) -> String {
+    format!("put = {{ key = '{key}', value = '1.{number}' }}")
 }
 
 /// Returns the assertion that `count` membership changes succeed.
