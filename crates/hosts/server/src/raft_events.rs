@@ -43,12 +43,14 @@ pub(crate) struct ReportedFields {
     has_snapshot_digest: bool,
     has_installed_digest: bool,
     lacks_conf_index: bool,
+    has_state: bool,
     entry_digests: BTreeSet<u64>,
     state_digests: BTreeSet<u64>,
 }
 
 impl ReportedFields {
     pub(crate) fn observe(&mut self, event: &Event) {
+        self.has_state |= matches!(event.kind, EventKind::StateRows { .. });
         let EventKind::Raft { raft_event, .. } = event.kind else { return };
         self.kinds.insert(raft_event.kind());
         match raft_event {
@@ -93,8 +95,8 @@ impl ReportedFields {
             ),
             (
                 Apply,
-                self.state_digests.len() > 1,
-                "`apply` never had a changing `state` or `digest`, so the replicas' states are not compared \
+                self.has_state || self.state_digests.len() > 1,
+                "`apply` never had a `state` or a changing `digest`, so the replicas' states are not compared \
                  with each other or with their snapshots",
             ),
             (
@@ -183,6 +185,7 @@ impl DeclaredEvents {
 
         let mut notes: Vec<String> = fields.gaps().into_iter().map(str::to_owned).collect();
         notes.extend(self.describe_enabled_checks());
+        notes.extend(self.describe_unchecked_restarts());
         if notes.is_empty() {
             // The trial is short, so it has rarely seen a snapshot.
             let has_seen_all = fields.has_snapshot_digest && fields.has_installed_digest;
@@ -190,6 +193,18 @@ impl DeclaredEvents {
             notes.push(format!("the events enable all of Raft's invariants{proviso}"));
         }
         notes
+    }
+
+    /// Names the rules that need both `persisted` and `recovered`, although their checks don't.
+    fn describe_unchecked_restarts(self) -> Option<String> {
+        let missing = Kinds::of(&[Persisted, Recovered]).difference(self.listed);
+        if missing.is_empty() {
+            return None;
+        }
+        Some(format!(
+            "without {}, spec/sync-skipped is off, and so is term-monotonic across a restart",
+            quoted_names(missing)
+        ))
     }
 
     /// Names the checks that the listed kinds enable, unless no kind is missing.

@@ -536,8 +536,11 @@ fn advice_names_the_enabled_checks() {
     let advice = |keys: &str| reporting("", keys).description.raft_events.advice(&fields);
     assert_eq!(advice(""), [""; 0]);
     assert_eq!(
-        advice("raft-events = ['role']"),
-        ["the events enable election-safety, term-monotonic"]
+        advice("raft-events = ['role', 'recovered']"),
+        [
+            "the events enable election-safety, term-monotonic",
+            "without `persisted`, spec/sync-skipped is off, and so is term-monotonic across a restart"
+        ]
     );
 }
 

@@ -1,9 +1,10 @@
 //! Tests of the states that servers offer as tables, in their events or as their digest.
 
-use squall_trace::{EventKind, HealthCheck, HealthResult, Verdict};
+use squall_trace::{Event, EventKind, HealthCheck, HealthResult, Verdict};
 
 use super::operator::{THREE_NODES, scripted, shell, store};
 use super::{Run, run};
+use crate::raft_events::ReportedFields;
 
 /// The known failure for one of the two bugs in the observers' fixtures.
 pub(super) const KNOWN_COUNT: &str = "
@@ -61,6 +62,20 @@ fn trace_has_each_change_once_and_a_difference_violates_the_health_check() {
 
     let contents = run.report.health.iter().find(|found| found.check == HealthCheck::Contents);
     assert_eq!(contents.map(|found| found.result), Some(HealthResult::Violated));
+}
+
+#[test]
+fn state_counts_as_compared_even_if_it_never_changes() {
+    let run = run_script(r#"apply '"state":{"t":{"a":1}}'"#);
+    let contents = run.report.health.iter().find(|found| found.check == HealthCheck::Contents);
+    assert_eq!(contents.map(|found| found.result), Some(HealthResult::Met));
+
+    let mut fields = ReportedFields::default();
+    for kind in run.events {
+        fields.observe(&Event { seq: 0, at: 0, cause: Event::NO_CAUSE, kind });
+    }
+    let advice = store("raft-events = ['apply']").description.raft_events.advice(&fields);
+    assert!(!advice.iter().any(|note| note.contains("not compared")), "{advice:?}");
 }
 
 #[test]

@@ -30,6 +30,20 @@ fn crashed_nodes(run: &Run) -> Vec<NodeId> {
 }
 
 #[test]
+fn voters_that_no_client_can_choose_are_named() {
+    let server = load(&with_proxies(PROXY).replace("single-node = true\n", "")).unwrap();
+    let has_note = |nodes| {
+        let report = run(&server, 1, "", &[("cluster.nodes", nodes)]).report;
+        let mut notes = report.availability.notes.iter().map(ToString::to_string);
+        notes.any(|note| note.contains("(behind a tier): whether each of {n1 n2"))
+    };
+    assert!(has_note("3"));
+
+    // The tier can't serve without a sole voter.
+    assert!(!has_note("1"));
+}
+
+#[test]
 fn clients_use_the_serving_tier_and_commands_know_its_addresses() {
     let server =
         tried(&with_proxies(&format!("echo {{voters:80}} {{proxy}} {{proxy:first}}; {PROXY}")));
