@@ -23,7 +23,7 @@ use squall_trace::{AppliedExemption, CheckId, InconclusiveCause, Status, Verdict
 use crate::suspect::{Suspect, SuspectKind};
 use crate::{Provisional, RunReport};
 
-const NOT_DETERMINISTIC: &str =
+pub(crate) const NOT_DETERMINISTIC: &str =
     "the run had to be repeated, which produced different events: the system is not deterministic";
 
 /// The result of [`examine`].

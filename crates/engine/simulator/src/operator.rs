@@ -5,6 +5,7 @@
 //! address of client 0, so only a partition that names it cuts it off. Like those of the clients,
 //! they are not recorded as events.
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use squall_checker::exit::ExitFacts;
@@ -45,6 +46,10 @@ pub trait Operator<M> {
 
     /// Returns the nodes whose digest has changed during the current [comparison](Job::Compare).
     fn changed_digests(&self) -> NodeSet;
+
+    /// Returns the rows on which the latest [comparison](Job::Compare) has ended, if it has ended and its
+    /// digests have rows.
+    fn latest_rows(&self) -> Option<RowKeys>;
 
     /// Returns the reason why the operator has not finished with the `members`, if there is one.
     fn obstacle(&self, members: NodeSet) -> Option<Obstacle>;
@@ -173,6 +178,23 @@ pub struct Difference {
     pub groups: Vec<NodeSet>,
     /// The description of the difference, for the user.
     pub problem: String,
+}
+
+/// The keys of the replicas' [rows](squall_trace::state::Rows). Replicas that agree may still have
+/// different ones, because of their releases or a known failure.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RowKeys {
+    /// The rows that every replica has.
+    pub on_all: BTreeSet<String>,
+    /// The rows that at least one replica has.
+    pub on_any: BTreeSet<String>,
+}
+
+impl RowKeys {
+    /// Returns the rows that every replica has here, and none has in `other`.
+    pub(crate) fn missing_from(&self, other: &RowKeys) -> BTreeSet<String> {
+        self.on_all.difference(&other.on_any).cloned().collect()
+    }
 }
 
 /// The means with which one simulation's operator and nodes are created.

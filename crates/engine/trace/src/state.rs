@@ -123,6 +123,12 @@ pub fn names(tables: &Map<String, Value>) -> BTreeSet<String> {
     names
 }
 
+/// Returns the name of the table that has the row with this `key`.
+#[must_use]
+pub fn table_of(key: &str) -> &str {
+    key.split_once('[').map_or(key, |(table, _)| table)
+}
+
 /// A value on which the holders of a row disagree.
 #[derive(Debug)]
 pub struct Difference<H> {
@@ -152,7 +158,7 @@ pub fn compare<H: Copy>(key: &str, versions: &[(H, Option<&str>)]) -> Vec<Differ
         values.entry(text.to_owned()).or_default().push(holder);
         objects.extend(object.map(|object| (holder, object)));
     }
-    let table = key.split_once('[').map_or(key, |(table, _)| table);
+    let table = table_of(key);
     let mut found = vec![Difference { name: table.to_owned(), place: key.to_owned(), values }];
 
     // Compare each field.

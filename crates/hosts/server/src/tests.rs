@@ -17,6 +17,7 @@ mod procedures;
 mod raft_events;
 mod raft_rs;
 mod relaxations;
+mod rows;
 mod spins;
 mod stalls;
 mod states;

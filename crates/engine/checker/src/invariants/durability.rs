@@ -36,6 +36,56 @@ invariant! {
         AckedNotCommitted = "acked-not-committed" from [APPLY],
         /// an acknowledged write is on a quorum only if unrecoverable disks are counted
         Unreadable = "unreadable" from [LOG, COMMIT, CONF_INDEX, SNAPSHOT_TAKEN],
+        /// a row that every replica of a server had is missing after the final power failure
+        RowLost = "row-lost" from [],
+        /// a row that no replica of a server had is there after the final power failure
+        RowReturned = "row-returned" from [],
+    }
+}
+
+/// A change of a server's rows that only the final power failure can have caused.
+#[derive(Clone, Copy, Debug)]
+pub enum RowChange {
+    /// A row has vanished.
+    Lost,
+    /// A row has appeared, so its deletion was presumably lost.
+    Returned,
+}
+
+impl RowChange {
+    /// Every kind of change.
+    pub const ALL: [RowChange; 2] = [RowChange::Lost, RowChange::Returned];
+
+    /// Returns the violation for the row `key`, and a number of `others` in the same table.
+    #[must_use]
+    pub fn violation(self, key: &str, others: usize) -> Violation {
+        let mut message = match self {
+            RowChange::Lost => format!(
+                "every replica had {key} before the final power failure, and none has it afterward, \
+                 although it stays if the nodes keep running"
+            ),
+            RowChange::Returned => format!(
+                "no replica had {key} before the final power failure, and all have it afterward, \
+                 although it doesn't appear if the nodes are only killed"
+            ),
+        };
+        if others > 0 {
+            message += &format!(" (and {others} more in that table)");
+        }
+        Violation::new(self.kind(), message)
+    }
+
+    /// Returns whether `violation` is about this kind of change.
+    #[must_use]
+    pub fn is_reported_by(self, violation: &Violation) -> bool {
+        violation.is(self.kind())
+    }
+
+    fn kind(self) -> Kind {
+        match self {
+            RowChange::Lost => Kind::RowLost,
+            RowChange::Returned => Kind::RowReturned,
+        }
     }
 }
 

@@ -1,6 +1,7 @@
 //! The list of all checks and failure signatures, and the checking of recorded runs.
 
 use squall_checker::Checker;
+use squall_checker::RowChange;
 use squall_checker::liveness::{Liveness, Recovery};
 use squall_checker::resources::Resources;
 use squall_history::History;
@@ -66,9 +67,11 @@ pub fn check_events(
     for event in events {
         if let Some(found) = event.kind.violation() {
             // Only the running simulation can tell that a deadline has passed, such as the one for the
-            // replicas to agree. An operator also waits for a spin to end.
+            // replicas to agree. An operator also waits for a spin to end, and a row is only lost if an
+            // experiment says so.
             let has_deadline = found.category() == Some(CheckCategory::Liveness)
                 || found.check_id().and_then(CheckId::awaited_by).is_some()
+                || RowChange::ALL.iter().any(|change| change.is_reported_by(found))
                 || checker.has_operator() && found.is_from(CheckId::Sut);
             if !has_deadline {
                 continue;

@@ -14,7 +14,7 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
-use squall_simulator::operator::{Difference, Obstacle};
+use squall_simulator::operator::{Difference, Obstacle, RowKeys};
 use squall_system::diagnostics::format_truncated;
 use squall_system::{Nanos, NodeId, NodeSet};
 use squall_trace::state::{self, Rows};
@@ -140,6 +140,19 @@ fn state_tables(digest: &str) -> Result<Option<Map<String, Value>>, String> {
 
 fn state_rows(digest: &str) -> Option<Rows> {
     state::rows(state_tables(digest).ok()??).ok()
+}
+
+/// Returns the keys of the rows in some `digests`, or `None` unless all of them are states.
+pub(super) fn row_keys(digests: &[String]) -> Option<RowKeys> {
+    let mut replicas = Vec::new();
+    for digest in digests {
+        replicas.push(BTreeSet::from_iter(state_rows(digest)?.into_keys()));
+    }
+
+    let on_any = BTreeSet::from_iter(replicas.iter().flatten().cloned());
+    let mut on_all = replicas.pop()?;
+    on_all.retain(|key| replicas.iter().all(|keys| keys.contains(key)));
+    Some(RowKeys { on_all, on_any })
 }
 
 /// Returns a row for each table of a digest that consists of checksums.

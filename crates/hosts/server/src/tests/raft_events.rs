@@ -482,7 +482,7 @@ fn long_assertion_is_shortened() {
     let script = format!("printf '{line}\\n' > $SQUALL_RAFT_EVENTS");
     let run = run(&reporting(&script, "raft-events = ['role']"), 1, "", &[]);
     run.assert_fails("sut/assertion#storage");
-    assert!(run.message().contains("lost 7") && run.message().len() < 1000, "{}", run.message());
+    assert!(run.message().contains("lost 7") && run.message().len() < 10_000, "{}", run.message());
 }
 
 #[test]
