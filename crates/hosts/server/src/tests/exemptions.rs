@@ -89,6 +89,36 @@ fn exit_after_a_disk_error_must_name_the_error() {
 }
 
 #[test]
+fn logged_disk_error_exempts_no_bug_that_is_logged_as_fatal() {
+    let after_error = |reaction: &str| {
+        after_disk_error(&format!("echo ERROR cannot save: no space left; {reaction}"), "")
+    };
+    let exception = |text: &str| {
+        format!("echo FATAL cannot continue; echo {text}; echo '  at Log.put(Log.java:7)'; exit 1")
+    };
+
+    for reaction in [
+        "echo FATAL cannot continue; kill -ABRT $$",
+        &exception("java.io.IOException: No space left on device"),
+    ] {
+        after_error(reaction).assert_exempt(Exemption::DiskErrorExit);
+    }
+
+    for reaction in [
+        &exception("java.lang.IllegalStateException: the log has gaps"),
+        "echo FATAL TypeError: entry is undefined; echo '    at put (kv.js:7:1)'; exit 1",
+        "echo FATAL assertion failed: index == last; exit 1",
+        "echo F0101 log.cc:7] Check failed: index == last; kill -ABRT $$",
+        "echo Fatal glibc error: cannot get entropy; kill -ABRT $$",
+        "echo Fatal Python error: could not acquire lock; kill -ABRT $$",
+        "echo FATAL ERROR: JavaScript heap out of memory; kill -ABRT $$",
+    ] {
+        let signature = after_error(reaction).signature();
+        assert!(signature.starts_with("sut/halt#"), "{reaction}: {signature}");
+    }
+}
+
+#[test]
 fn disk_error_exempts_nothing_in_the_next_process() {
     // The first process meets the full disk, and says so. The second repeats that without a reason.
     let with = |reaction: &str| {

@@ -10,8 +10,8 @@ use squall_linux::Exit;
 use squall_system::{DiskError, HaltReason};
 
 use super::log_lines::{
-    Level, first_record, has_exception, has_fatal_level, is_failure, is_goroutine_heading,
-    is_panic, is_runtime_error, matches_any, may_be_reason, python_causes,
+    Level, first_record, has_exception, has_fatal_level, is_failed_check, is_failure,
+    is_goroutine_heading, is_panic, is_runtime_error, matches_any, may_be_reason, python_causes,
 };
 use crate::description::ExpectedExits;
 
@@ -82,11 +82,16 @@ impl LastWords {
     }
 
     /// Returns the error record that directly precedes a fatal record, as in "ERROR cannot save: …" and
-    /// "FATAL cannot continue". A panic has no such cause, because it is often a bug in the error's handler.
+    /// "FATAL cannot continue".
     fn stated_cause(&self) -> &[String] {
-        let is_deliberate = self.fatal_message.first().is_some_and(|line| has_fatal_level(line))
-            && !self.has(is_panic);
-        if !is_deliberate {
+        if !self.fatal_message.first().is_some_and(|line| has_fatal_level(line)) {
+            return &[];
+        }
+
+        // A panic, an exception or a failed assertion is often a bug in the error's handler. It has to
+        // name the error itself, even if a logger has given it a fatal level.
+        let record = first_record(&self.fatal_message);
+        if self.has(is_panic) || has_exception(record) || is_failed_check(&record[0]) {
             return &[];
         }
 

@@ -51,6 +51,11 @@ const RUNTIME_ERRORS: &[&str] = &[
     "stack smashing detected",
 ];
 
+/// The phrases, in lower case, with which a fatal line reports a failed assertion, or a language's
+/// runtime gives up.
+const FAILED_CHECKS: &[&str] =
+    &["assert", "check failed", "fatal glibc error", "fatal python error", "out of memory"];
+
 /// The summaries of a failed assertion whose message doesn't say which one it is.
 const BARE_ASSERTIONS: [&str; 3] = ["assert-failed", "assertion-failed", "assertion-failure"];
 
@@ -137,6 +142,13 @@ pub(crate) fn has_fatal_level(line: &str) -> bool {
 
 pub(crate) fn is_runtime_error(line: &str) -> bool {
     RUNTIME_ERRORS.iter().any(|phrase| line.contains(phrase))
+}
+
+/// Returns whether a fatal `line` comes from an assertion or the language's runtime, and not from the
+/// program's error handling.
+pub(crate) fn is_failed_check(line: &str) -> bool {
+    let lower = line.to_lowercase();
+    FAILED_CHECKS.iter().any(|phrase| lower.contains(phrase))
 }
 
 /// Returns the message in the banner of a Go handler's panic, which follows the client's address.
