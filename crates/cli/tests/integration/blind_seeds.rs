@@ -205,6 +205,8 @@ fn case_is_untested_once_the_system_lacks_what_revealed_its_bug() {
 
     for (id, lost) in [
         ("vote-not-persisted", "restart"),
+        ("snapshot-keeps-tail", "loss"),
+        ("no-prevote-no-checkquorum", "strict-raft"),
         ("vote-not-persisted", "raft.vote"),
         ("send-before-persist", "raft.persisted"),
         ("send-before-persist", "spec"),

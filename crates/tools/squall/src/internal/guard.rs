@@ -220,12 +220,27 @@ pub(crate) fn unsupported(case: &Case, sut: &Sut) -> Vec<Unsupported> {
         parts.push(Unsupported { name, fault: None, reason: "its nodes cannot restart" });
     }
 
+    // A partition still takes place without message loss, but has a different effect.
+    let mut kinds = plan.faults.iter().map(|planned| planned.fault.kind());
+    if !contract.link.loss
+        && kinds.any(|kind| matches!(kind, FaultKind::Partition | FaultKind::Flap))
+    {
+        let reason = "a partition only delays its messages";
+        parts.push(Unsupported { name: "link.loss".to_owned(), fault: None, reason });
+    }
+
     // A rule may use more kinds of event than it requires. For example, `spec/sync-skipped` only
     // examines votes if they are reported.
     if case.scenario.expect.signatures.iter().any(is_found_in_raft_events) {
         for kind in RaftEventKinds::ALL.difference(contract.raft_events).iter() {
             let reason = "it doesn't report that kind of event, which the bug's check may need";
             parts.push(Unsupported { name: kind.name().to_owned(), fault: None, reason });
+        }
+        // Likewise, a variation may relax a rule without turning it off.
+        for variation in contract.variations {
+            let name = format!("variations.{} = false", variation.name());
+            let reason = "it declares that variation, which may allow the bug";
+            parts.push(Unsupported { name, fault: None, reason });
         }
     }
     parts
