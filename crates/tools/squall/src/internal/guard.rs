@@ -251,7 +251,7 @@ fn is_found_in_raft_events(bug: &SignaturePattern) -> bool {
     bug.checks().all(|check| match check.category() {
         CheckCategory::Protocol => true,
         CheckCategory::Divergence => check.awaited_by().is_none(),
-        _ => false,
+        _ => check == CheckId::Resources,
     })
 }
 
