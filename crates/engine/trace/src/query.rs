@@ -23,6 +23,7 @@
 //! | `"checksum*mismatch"` | the same, with any text in place of the `*` |
 //! | `"checksum\|corrupt"` | the same, with either text. A `\|` next to a space is plain text |
 //! | `"\"level\":\"error\""` | the same, with a double quote for each `\"` |
+//! | `"^level=(error\|fatal)"` | the same, with a group of alternatives, at the start of the message. A `$` marks its end |
 //! | `wording:"entry*is lost"` | violations whose message has exactly this [constant text](Wording) |
 //!
 //! A system's log records have the kind `k:log`, and also match `node:`, `seq:`, `t:` and text. So do
@@ -32,6 +33,7 @@
 
 mod audit;
 mod index;
+mod search;
 
 use std::cell::OnceCell;
 use std::collections::BTreeSet;
@@ -42,12 +44,13 @@ use squall_history::line::{parse_op_id, parse_prefixed_number};
 use squall_system::diagnostics::LogRecord;
 use squall_system::{EntryKind, MessageKind, MessageName, Named, RaftEvent, RaftTerm, Role};
 
+use self::search::{TextPattern, normalize};
 use crate::codec::{KindName, KindTable};
 use crate::event::{Event, EventKind};
 use crate::quantity::parse_duration;
 use crate::signature::Wording;
 use crate::subject::{FaultId, MessageId};
-use crate::text::{format_event_line, format_log_line};
+use crate::text::{describe_event, format_event_line, format_log_line};
 
 pub use audit::{FilterAudit, RunSize};
 pub use index::QueryIndex;
@@ -98,49 +101,6 @@ enum Predicate {
     Wording(Wording),
 }
 
-/// The lowercase text that a line must contain.
-#[derive(Clone, Debug, PartialEq, Eq)]
-struct TextPattern {
-    text: String,
-    /// For each alternative, the pieces that must occur in this order.
-    alternatives: Vec<Vec<String>>,
-}
-
-impl TextPattern {
-    /// Parses a search, which may have quotes. The `.*` of a regular expression means the same as `*`.
-    fn new(word: &str) -> TextPattern {
-        let unquoted = Vec::from_iter(word.split(ESCAPED_QUOTE).map(|part| part.replace('"', "")));
-        let text = normalize(&unquoted.join("\"")).replace(".*", "*");
-
-        // Many logs have bars between their columns, so a bar next to a space is plain text.
-        let is_text = |c: Option<char>| c.is_some_and(|c| c != ' ' && c != '|');
-        let mut alternatives = Vec::new();
-        let mut start = 0;
-        for (bar, _) in text.match_indices('|') {
-            if is_text(text[..bar].chars().next_back()) && is_text(text[bar + 1..].chars().next()) {
-                alternatives.push(Self::pieces(&text[start..bar]));
-                start = bar + 1;
-            }
-        }
-        alternatives.push(Self::pieces(&text[start..]));
-        TextPattern { text, alternatives }
-    }
-
-    fn pieces(text: &str) -> Vec<String> {
-        text.split('*').map(str::to_owned).collect()
-    }
-
-    fn is_in(&self, line: &str) -> bool {
-        self.is_in_normalized(&normalize(line))
-    }
-
-    fn is_in_normalized(&self, line: &str) -> bool {
-        self.alternatives.iter().any(|pieces| {
-            pieces.iter().try_fold(line, |rest, piece| Some(rest.split_once(piece)?.1)).is_some()
-        })
-    }
-}
-
 /// An event that several filters test. Its text is formatted at most once, however many search it.
 #[derive(Debug)]
 pub struct Candidate<'a> {
@@ -164,11 +124,6 @@ impl<'a> Candidate<'a> {
     fn normalized_line(&self) -> &str {
         self.normalized_line.get_or_init(|| normalize(&format_event_line(self.event)))
     }
-}
-
-/// Converts text to lowercase, and its control characters to the spaces that summaries show.
-fn normalize(text: &str) -> String {
-    text.to_lowercase().replace(char::is_control, " ")
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -228,7 +183,7 @@ impl Query {
     pub fn without_alternatives(mut self) -> Query {
         for term in &mut self.terms {
             if let Predicate::Text(pattern) = &mut term.test {
-                pattern.alternatives = vec![TextPattern::pieces(&pattern.text)];
+                pattern.keep_only_plain_text();
             }
         }
         self
@@ -279,7 +234,9 @@ impl Query {
             Predicate::Kind(kind) => kind == LOG_KIND,
             Predicate::Number(Number::Seq, range) => range.contains(Some(record.turn.events)),
             Predicate::Number(Number::Time, range) => range.contains(Some(record.turn.at)),
-            Predicate::Text(text) => text.is_in(&format_log_line(record)),
+            Predicate::Text(text) => {
+                text.is_in(&format_log_line(record)) || text.fits_message(&record.message)
+            }
             _ => false,
         };
         self.terms.iter().all(|term| matches(&term.test) == term.expected)
@@ -397,7 +354,7 @@ fn unknown_name_error(what: &str, word: &str, known: &[&str]) -> String {
 fn parse_predicate(word: &str) -> Result<Predicate, String> {
     let (key, value) = match word.split_once(':') {
         Some(condition) if !word.starts_with('"') => condition,
-        _ => return Ok(Predicate::Text(TextPattern::new(word))),
+        _ => return TextPattern::new(word).map(Predicate::Text),
     };
 
     let expected = |what: &str| format!("invalid condition `{word}`: expected {what}");
@@ -547,7 +504,11 @@ impl Predicate {
                 EventKind::Raft { raft_event: RaftEvent::Append { kind, .. }, .. } if kind == wanted
             ),
             Predicate::Number(number, range) => range.contains(number.of(event)),
-            Predicate::Text(text) => text.is_in_normalized(candidate.normalized_line()),
+            Predicate::Text(text) if text.is_in_normalized(candidate.normalized_line()) => true,
+            Predicate::Text(pattern) => match kind {
+                EventKind::Log { text, .. } => pattern.fits_message(text),
+                _ => pattern.has_anchor() && pattern.fits_message(&describe_event(kind)),
+            },
             Predicate::Wording(wanted) => {
                 kind.violation().is_some_and(|found| Wording::of(&found.message) == *wanted)
             }
@@ -811,6 +772,37 @@ mod tests {
             assert!(matches(query, log()), "{query}");
         }
         assert!(!matches("\"mismatch*checksum\"", log()));
+    }
+
+    #[test]
+    fn search_is_also_read_as_a_regular_expression_and_with_its_inner_quotes() {
+        for (query, text, other) in [
+            (r#""level=(error|fatal)""#, "level=fatal x", "level=info (not fatal)"),
+            (r#""(corrupt|checksum)""#, "bad checksum 7", "intact"),
+            (r#""(?i)a(?:b|c(d|e))f|x y""#, "acef", "acf"),
+            (r#""flags (a|b)""#, "flags (a|b)", "flags (c)"),
+            (r#""level":"error""#, r#"{"level":"error"}"#, r#"{"level":"info","error":0}"#),
+            (r#""level": "error""#, r#"{"level": "error"}"#, r#"{"level": "info"}"#),
+            (r#"msg="no space""#, r#"msg="no space""#, r#"err="no space""#),
+            (r#""C:\\tmp""#, r"in C:\tmp", "in C:tmp"),
+            (r#""C:\\tmp""#, r"in C:\\tmp", "in C:tmp"),
+            (r#""\[error\]""#, "[ERROR] x", "error"),
+            (r#""^level=error""#, "level=error x", "x level=error"),
+            (r#""^(a|b)*lost$""#, "b is lost", "b is lost again"),
+            (r#""^C""#, "got ^C", "got C"),
+        ] {
+            let log = |text: &str| EventKind::Log {
+                node: 1,
+                program: "".into(),
+                text: text.into(),
+                unusual: false,
+            };
+            assert!(matches(query, log(text)), "{query}");
+            assert!(!matches(query, log(other)), "{query}");
+        }
+
+        let error = Query::parse(&"(a|b)".repeat(40)).unwrap_err();
+        assert!(error.message.contains("too many"), "{error}");
     }
 
     #[test]
