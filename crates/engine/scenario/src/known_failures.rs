@@ -19,7 +19,7 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value as Json, json};
 use squall_system::Nanos;
-use squall_trace::{Circumstance, Query, Signature, SignaturePattern, Violation};
+use squall_trace::{Circumstance, LINE_SEPARATOR, Query, Signature, SignaturePattern, Violation};
 
 use crate::case::OTHER_FAILURES;
 use crate::expect::signature;
@@ -214,11 +214,12 @@ impl KnownFailure {
     }
 
     /// Returns `true` if the entry seems to be for a violation with this `signature` and `message`, but
-    /// has only a part of its identity: the start of its wording, or `-` for the letters of a field.
+    /// has only a part of its identity: its first line, the start of its wording, or `-` for the letters of a field.
     #[must_use]
     pub fn is_incomplete_for(&self, signature: &Signature, message: &str) -> bool {
         /// The fewest words in a wording that has been cut. An apostrophe splits a word in two.
         const MIN_CUT_WORDS: usize = 16;
+        const MAX_COLUMNS: usize = 16;
 
         if !self.signatures.iter().any(|pattern| pattern.matches(signature)) {
             let ascii = signature.replace(|c: char| !c.is_ascii(), "-").parse();
@@ -228,6 +229,15 @@ impl KnownFailure {
 
         let Some(whole) = signature.wording(message) else { return false };
         self.events.iter().filter_map(Query::wording).any(|wording| {
+            // The first line may itself contain the separator, between the columns of a log.
+            let mut line_ends = message.match_indices(LINE_SEPARATOR).take(MAX_COLUMNS);
+            if whole != *wording
+                && line_ends
+                    .any(|(end, _)| signature.wording(&message[..end]).as_ref() == Some(wording))
+            {
+                return true;
+            }
+
             let words = wording.as_str().split(|c: char| !c.is_alphabetic());
             let is_long = words.filter(|word| !word.is_empty()).count() >= MIN_CUT_WORDS;
             is_long && whole != *wording && whole.as_str().starts_with(wording.as_str())

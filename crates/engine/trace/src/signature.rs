@@ -19,7 +19,7 @@ use serde::{Deserialize, Serialize};
 
 use crate::check_id::{CheckCategory, CheckId};
 
-pub use wording::{Wording, abridge};
+pub use wording::{LINE_SEPARATOR, Wording, abridge};
 
 /// The name of a failure, such as `linearizable/stale-read`. It dereferences to that text.
 ///

@@ -8,6 +8,9 @@ use squall_system::Digest;
 /// room for its numbers and punctuation.
 const BYTES_PER_LETTER: usize = 16;
 
+/// The text between the lines of a message that a violation quotes.
+pub const LINE_SEPARATOR: &str = " | ";
+
 /// The names in the timestamps of log lines.
 const DATE_WORDS: [&str; 19] = [
     "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec", "Mon",

@@ -183,6 +183,7 @@ impl System for ServerNode {
         halt::stop_if_child_has_crashed(machine);
         halt::stop_if_retrying_endlessly(machine);
         halt::report_thread_panics(machine, machine.kernel.now());
+        machine.log.borrow_mut().check_unfinished_line(machine.kernel.now());
 
         // Start the server if it has been waiting, and let the operator see the node's progress.
         if let Err(exit) = self.start_server_if_due() {
@@ -328,10 +329,10 @@ impl ServerNode {
         let retry_at = self.machine.lifecycle().retry_at();
         let read_at = self.machine.record().readiness.read_at();
         let spin_end = kernel.spins().iter().map(|spin| spin.ends_at).min();
-        let panic_at = self.machine.log.borrow().thread_panics.deadline();
+        let log_at = self.machine.log.borrow().deadline();
 
         let deadlines =
-            [kernel.deadline(), self.service.deadline(), retry_at, read_at, spin_end, panic_at];
+            [kernel.deadline(), self.service.deadline(), retry_at, read_at, spin_end, log_at];
         deadlines.into_iter().flatten().min()
     }
 }

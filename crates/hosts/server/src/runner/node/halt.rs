@@ -6,13 +6,13 @@ use squall_linux::{EndedChild, Exit};
 use squall_simulator::exit::{ExitContext, ExitFacts, Judgment, ProcessFacts, Stage, judge};
 use squall_simulator::operator::ThreadPanic;
 use squall_system::{Halt, HaltReason, Nanos};
-use squall_trace::{AppliedExemption, EventKind, Exemption, Signature, abridge};
+use squall_trace::{AppliedExemption, EventKind, Exemption, Signature};
 
 use super::machine::{NodeMachine, Phase};
 use crate::runner::deployment::lifecycle::Lifecycle;
 use crate::runner::deployment::readiness::Milestone;
 use crate::runner::output::exit::{is_success, shell_status};
-use crate::runner::output::log_lines::{MAX_QUOTED_LETTERS, words_of};
+use crate::runner::output::log_lines::words_of;
 
 /// Returns the halt for a server's end, and gives the simulator the evidence to judge it.
 pub(super) fn halt_for(machine: &mut NodeMachine, exit: Exit) -> Halt {
@@ -174,7 +174,7 @@ pub(super) fn report_thread_panics(machine: &NodeMachine, now: Nanos) {
     let panics = machine.log.borrow_mut().thread_panics.take_due(due);
     for output in panics {
         let summary = output.summary();
-        let detail = abridge(&output.detail(), MAX_QUOTED_LETTERS);
+        let detail = output.detail();
 
         // Treat the thread as a worker process that has failed with these words.
         let exit = Exit::Status(1);

@@ -19,8 +19,9 @@ use super::event_stream::EventStream;
 use super::exit::{LastWords, is_abort};
 use super::flood::FloodMeter;
 use super::log_lines::{
-    CPP_BANNER, EXPLANATION_WINDOW, Level, MAX_QUOTED_LETTERS, guess_fatal_line, has_fatal_level,
-    is_failure, is_panic, matches_any, may_be_reason, signature, test_signature, top_frame,
+    CPP_BANNER, EXPLANATION_WINDOW, Level, MAX_QUOTED_LETTERS, continuation, guess_fatal_line,
+    has_fatal_level, is_failure, is_panic, matches_any, may_be_reason, quote, rest_of_error,
+    signature, test_signature, top_frame,
 };
 use super::repeats::{MAX_REPEATS, Repeats};
 use super::thread_panics::{EXCEPTION_BANNER, ThreadPanics};
@@ -39,6 +40,9 @@ const MAX_ASSERTION_BYTES: usize = 16 << 20;
 
 /// The longest time between the lines of one fatal message.
 const MESSAGE_TIME: Nanos = 10 * MILLISECOND;
+
+/// The time after which a line without a newline is checked as it is, because it may never end.
+const UNFINISHED_LINE_TIME: Nanos = 100 * MILLISECOND;
 
 /// The limits on the lines that are kept to explain an exit.
 const MAX_RECENT_LINES: usize = 4096;
@@ -62,6 +66,10 @@ pub(crate) struct Log {
     /// The name of the program, or `None` for the server.
     program: Option<String>,
     unfinished: Vec<u8>,
+    /// The time at which `unfinished` is due to be checked, unless more output arrives.
+    unfinished_deadline: Option<Nanos>,
+    /// The length that `unfinished` had when it was last checked.
+    checked_bytes: usize,
     /// Whether `unfinished` is the rest of a line that has been split.
     is_continuation: bool,
     unfinished_assertion: Vec<u8>,
@@ -105,6 +113,8 @@ impl Log {
             node,
             program: program.map(str::to_owned),
             unfinished: Vec::new(),
+            unfinished_deadline: None,
+            checked_bytes: 0,
             is_continuation: false,
             unfinished_assertion: Vec::new(),
             invalid_assertion: None,
@@ -126,7 +136,34 @@ impl Log {
         }))
     }
 
+    /// Returns the time at which the log next has something to report without further output.
+    pub(crate) fn deadline(&self) -> Option<Nanos> {
+        self.thread_panics.deadline().into_iter().chain(self.unfinished_deadline).min()
+    }
+
+    /// Shows the server's last line to the filters and the forbidden patterns, if it has long been
+    /// waiting for its newline. If the line grows later, they see all of it again.
+    pub(crate) fn check_unfinished_line(&mut self, now: Nanos) {
+        if self.unfinished_deadline.take_if(|deadline| *deadline <= now).is_none() {
+            return;
+        }
+
+        let line = strip_str(&String::from_utf8_lossy(&self.unfinished)).to_string();
+        if line.trim().is_empty() {
+            return;
+        }
+
+        self.checked_bytes = self.unfinished.len();
+        self.report_line("", &line, false, self.has_room());
+        if self.deployment.node(self.node).lifecycle != Lifecycle::RecoverySetup {
+            self.report_if_forbidden(&line);
+        }
+    }
+
     fn end_line(&mut self, now: Nanos) {
+        let is_checked = std::mem::take(&mut self.checked_bytes) == self.unfinished.len();
+        self.unfinished_deadline = None;
+
         // Some loggers use colors even without a terminal. Their escape sequences would hide the
         // level, and break the patterns that a user has copied from the screen.
         let bytes = std::mem::take(&mut self.unfinished);
@@ -147,7 +184,14 @@ impl Log {
 
         let is_unusual = self.program.is_none() && self.count_if_unusual(&line, now);
         let had_room = self.has_room();
-        self.report_line(&self.program.clone().unwrap_or_default(), &line, is_unusual, had_room);
+        if !is_checked {
+            self.report_line(
+                &self.program.clone().unwrap_or_default(),
+                &line,
+                is_unusual,
+                had_room,
+            );
+        }
         if had_room && !self.has_room() {
             self.note(
                 "the programs have logged too much, so their further output is omitted, unless one \
@@ -159,6 +203,9 @@ impl Log {
             && self.deployment.node(self.node).lifecycle != Lifecycle::RecoverySetup
         {
             self.interpret(&line);
+            if !is_checked {
+                self.report_if_forbidden(&line);
+            }
             self.thread_panics.observe(&line, now);
         }
 
@@ -255,8 +302,11 @@ impl Log {
             let name = name.clone().into();
             self.report(EventKind::Sometimes { node: self.node, name, reached: true });
         }
+    }
 
-        for (name, forbidden) in &patterns.forbidden {
+    fn report_if_forbidden(&self, line: &str) {
+        let deployment = &self.deployment;
+        for (name, forbidden) in &deployment.config.description.log.forbidden {
             if !matches_any(forbidden, line) {
                 continue;
             }
@@ -490,6 +540,10 @@ impl Observer for Log {
                 self.is_continuation = byte != b'\n';
             }
         }
+
+        if self.unfinished.len() > self.checked_bytes {
+            self.unfinished_deadline = Some(now.saturating_add(UNFINISHED_LINE_TIME));
+        }
     }
 
     fn unacceptable_output(&self) -> Option<Exit> {
@@ -623,15 +677,16 @@ impl Observer for Log {
         let position = self.fatal_line(now).or(self.recent.len().checked_sub(1))?;
 
         // The message of a C++ exception or a Rust panic is on the line after its banner.
-        let mut text = self.recent[position].1.clone();
+        let lines = Vec::from_iter(self.lines_from(0));
+        let mut text = lines[position].to_owned();
         if text.starts_with(CPP_BANNER) {
             text.extend(self.lines_from(position + 1).next());
         } else if text.contains(" panicked at ")
             && text.ends_with(':')
             && let Some(message) = self.lines_from(position + 1).next()
         {
-            text = format!("{text} {message}");
+            return Some(quote(&format!("{text} {message}"), continuation(&lines[position + 2..])));
         }
-        Some(abridge(&text, MAX_QUOTED_LETTERS))
+        Some(quote(&text, &rest_of_error(&lines, position)))
     }
 }

@@ -7,6 +7,7 @@
 use squall_system::diagnostics::format_truncated;
 use squall_system::options::MILLISECOND;
 use squall_system::{DiskError, Nanos};
+use squall_trace::{LINE_SEPARATOR, abridge};
 
 use crate::stacks::frame_function;
 use crate::template::Pattern;
@@ -61,6 +62,9 @@ const BARE_ASSERTIONS: [&str; 3] = ["assert-failed", "assertion-failed", "assert
 
 /// The start of the line with which libstdc++ names the class of an uncaught exception.
 pub(crate) const CPP_BANNER: &str = "terminate called after throwing an instance of ";
+
+/// The line below which a Rust program lists the causes of an error.
+const CAUSES_HEADING: &str = "Caused by:";
 
 /// The words before the error in a panic of Rust's `Result::unwrap`.
 const UNWRAP_BANNER: &str = "called `Result::unwrap()` on an `Err` value: ";
@@ -192,6 +196,43 @@ pub(crate) fn first_record(lines: &[String]) -> &[String] {
         .skip(least)
         .position(|line| !line.starts_with([' ', '\t']) && Level::of(line).is_some());
     next.map_or(lines, |offset| &lines[..least + offset])
+}
+
+/// Returns whether `line` continues a Rust program's message, as the causes of an error and the
+/// operands of `assert_eq!` do. The heading of a backtrace doesn't, and neither does the next record.
+fn is_continuation(line: &str) -> bool {
+    line.starts_with(' ') || line == CAUSES_HEADING
+}
+
+/// Returns the lines at the start of `following` that continue a Rust program's message.
+pub(crate) fn continuation<'a>(following: &'a [&'a str]) -> &'a [&'a str] {
+    &following[..following.iter().take_while(|line| is_continuation(line)).count()]
+}
+
+/// Returns the other lines of a Rust error with a list of causes, if the line at `position` is part of one.
+pub(crate) fn rest_of_error<'a>(lines: &[&'a str], position: usize) -> Vec<&'a str> {
+    let Some(start) = lines[..=position].iter().rposition(|line| !is_continuation(line)) else {
+        return Vec::new();
+    };
+    let causes = continuation(&lines[start + 1..]);
+    if causes.first() != Some(&CAUSES_HEADING) {
+        return Vec::new();
+    }
+
+    let mut rest = lines[start..=start + causes.len()].to_vec();
+    rest.remove(position - start);
+    rest
+}
+
+/// Joins the `first` line of a message and the `rest` for a violation, and shortens each if necessary.
+pub(crate) fn quote(first: &str, rest: &[&str]) -> String {
+    let first = abridge(first, MAX_QUOTED_LETTERS);
+    if rest.is_empty() {
+        return first;
+    }
+
+    let rest = Vec::from_iter(rest.iter().map(|line| line.trim())).join(LINE_SEPARATOR);
+    format!("{first}{LINE_SEPARATOR}{}", abridge(&rest, MAX_QUOTED_LETTERS))
 }
 
 /// Returns the exceptions from which Python has raised the last one of `lines`, as in `raise A from B`.
@@ -773,6 +814,19 @@ mod tests {
             signature(&panic, 0),
             "io-source-storage-subject-store-verb-write-source-no-such-table-meta-in-store"
         );
+    }
+
+    #[test]
+    fn error_of_rust_includes_its_causes_but_no_backtrace() {
+        let log = "INFO up\nError: no store\nCaused by:\n    0: no log\n    1: eof\n\
+                   Stack backtrace:\n   0: main\nFATAL usage\n  --help";
+        let lines = Vec::from_iter(log.lines());
+        let of = |position| quote(lines[position], &rest_of_error(&lines, position));
+
+        assert_eq!(of(1), "Error: no store | Caused by: | 0: no log | 1: eof");
+        assert_eq!(of(4), "    1: eof | Error: no store | Caused by: | 0: no log");
+        assert_eq!(of(0), "INFO up");
+        assert_eq!(of(7), "FATAL usage");
     }
 
     #[test]

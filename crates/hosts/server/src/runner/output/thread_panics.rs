@@ -15,7 +15,8 @@ use squall_system::Nanos;
 
 use super::exit::LastWords;
 use super::log_lines::{
-    EXPLANATION_WINDOW, first_record, go_message, python_function, signature, top_frame,
+    EXPLANATION_WINDOW, continuation, first_record, go_message, python_function, quote, signature,
+    top_frame,
 };
 
 /// The start of the banners of Java and Python.
@@ -82,8 +83,15 @@ impl PanicOutput {
         below.find(|position| !self.lines[*position].starts_with(' ')).unwrap_or(0)
     }
 
-    /// Returns the banner, with the message and the place.
+    /// Returns the panic as a violation quotes it.
     pub(crate) fn detail(&self) -> String {
+        let below_message = Vec::from_iter(self.lines.iter().skip(2).map(String::as_str));
+        let rest = if self.runtime == Runtime::Rust { continuation(&below_message) } else { &[] };
+        quote(&self.headline(), rest)
+    }
+
+    /// Returns the banner, with the first line of the message and the place.
+    fn headline(&self) -> String {
         if self.runtime == Runtime::Go {
             let frame = top_frame(self.lines[1..].iter().map(String::as_str));
             let place = frame.map(|function| format!(" (top frame: `{function}`)"));
