@@ -3,6 +3,7 @@
 use std::fs;
 
 use crate::corpus::{add, expect, words};
+use crate::known_failures::pasted_entries;
 use crate::test_dir::TestDir;
 
 const TRUST: &str = "--trust server:server.toml";
@@ -139,5 +140,100 @@ fn never_finds_quoted_text_and_alternatives_anywhere_in_a_line() {
     {
         tmp.write("s.toml", format!("{scenario}\n[[assert]]\nnever = 'k:log {text}'"));
         expect(&tmp, code, RUN);
+    }
+}
+
+#[test]
+fn case_of_an_observer_needs_raft_events() {
+    let assertion = r#"{"assertion":{"name":"storage-contract","message":"lost 7"}}"#;
+    let role = r#"{"raft":{"role":{"role":"leader","term":1,"leader":1}}}"#;
+    let report = |line| format!("echo '{line}' >> ${{SQUALL_RAFT_EVENTS:-/dev/null}}\n");
+    let script = format!("{}sleep 0.5\n{}", report(role), report(assertion));
+    let tmp = project("observer", 1, &format!("{SINGLE}raft-events = ['role']"), &script);
+    expect(&tmp, 100, RUN);
+    add(&tmp, "latest --expect pass --max-events 20k");
+
+    let verify = format!("corpus verify {TRUST} --max-events 20k");
+    write_script(&tmp, &report(role));
+    expect(&tmp, 0, &verify);
+
+    write_script(&tmp, &script);
+    describe(&tmp, SINGLE);
+    assert!(words(&tmp, 6, &verify).contains("no longer supports `raft-events`"));
+}
+
+#[test]
+fn case_of_a_forbidden_line_needs_a_pattern_that_matches_it() {
+    let forbid = |pattern| format!("{SINGLE}log.forbidden.error = '{pattern}'");
+    let tmp = project("pattern", 1, &forbid("ERROR"), "sleep 0.5; echo ERROR entry 7 is lost");
+    expect(&tmp, 100, RUN);
+    add(&tmp, "latest --expect pass --max-events 20k");
+
+    let verify = format!("corpus verify {TRUST} --max-events 20k");
+    describe(&tmp, &forbid("ERROR*is late"));
+    assert!(words(&tmp, 6, &verify).contains("no longer matches the line"));
+
+    describe(&tmp, &forbid("ERROR*is lost"));
+    write_script(&tmp, "");
+    expect(&tmp, 0, &verify);
+}
+
+#[test]
+fn known_failure_that_takes_the_place_of_a_bug_leaves_its_case_untested() {
+    let start = "FATAL cannot apply an entry to the state because the table is";
+    let script = |word| format!("sleep 0.5; echo {start} {word}; exit 1");
+    let tmp = project("replaced", 1, SINGLE, &script("corrupt"));
+    expect(&tmp, 100, RUN);
+    add(&tmp, "latest --expect pass --max-events 20k");
+
+    write_script(&tmp, &script("broken"));
+    tmp.write("k.toml", "[[failure]]\nname = 'a'\nreason = 'b'\nsignatures = ['sut/halt*']");
+    let verify = format!("corpus verify {TRUST} --max-events 20k --known-failures k.toml");
+    assert!(words(&tmp, 6, &verify).contains("`a` may have taken its place"));
+}
+
+#[test]
+fn further_lines_of_a_rust_message_belong_to_its_identity() {
+    let panic =
+        r"thread 'a' panicked at src/a.rs:7:5:\nassertion failed\n  left: WORD\n right: x\n";
+    let error = r"Error: cannot open the store\n\nCaused by:\n    WORD\n";
+    for (message, end) in [(panic, ""), (panic, "exit 101"), (error, "exit 1")] {
+        let script =
+            |word| format!("sleep 0.5; printf \"{}\"; {end}", message.replace("WORD", word));
+        let tmp = project("lines", 1, SINGLE, &script("apples"));
+        let sweep = "sweep s.toml --seeds 1..2 -j1 --sut server:server.toml -v";
+        let entry = pasted_entries(&expect(&tmp, 100, sweep).stdout);
+        tmp.write("k.toml", &entry);
+        let sweep = format!("{sweep} --known-failures k.toml");
+        expect(&tmp, 0, &sweep);
+
+        write_script(&tmp, &script("pears"));
+        expect(&tmp, 100, &sweep);
+
+        // An entry with only the first line gets its replacement.
+        let (first_line, _) = entry.split_once(" | ").expect("the entry has several lines");
+        let quotes = if entry.contains("['wording") { r#""'"# } else { r#"\"""# };
+        tmp.write("k.toml", format!("{first_line}{quotes}]"));
+        assert!(words(&tmp, 100, &sweep).contains("is incomplete"), "{entry}");
+    }
+}
+
+#[test]
+fn line_without_a_newline_is_checked() {
+    let keys = format!("{SINGLE}log.forbidden.error = 'ERROR crc'");
+    let tmp = project("unfinished", 1, &keys, "sleep 0.5; printf 'ERROR crc'");
+    assert!(words(&tmp, 100, RUN).contains("sut/assertion#error"));
+
+    // A pause in the middle of a line doesn't split it.
+    write_script(&tmp, "printf ERROR; sleep 0.5; echo ' crc'");
+    assert!(words(&tmp, 100, RUN).contains("sut/assertion#error"));
+
+    // A late newline doesn't repeat the line.
+    let scenario = fs::read_to_string(tmp.path("s.toml")).unwrap();
+    let once = "[[assert]]\ncount = 'k:log mismatch'\nat-least = 1\nat-most = 1";
+    tmp.write("s.toml", format!("{scenario}\n{once}"));
+    for end in ["", "sleep 0.5; echo"] {
+        write_script(&tmp, &format!("printf mismatch; {end}"));
+        expect(&tmp, 0, RUN);
     }
 }

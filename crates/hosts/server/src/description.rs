@@ -216,6 +216,15 @@ impl Description {
         names
     }
 
+    /// Returns the literal text of each pattern for a forbidden line, by the name of that line.
+    pub(crate) fn forbidden_patterns(&self) -> BTreeMap<String, Vec<Vec<String>>> {
+        let mut by_name = BTreeMap::new();
+        for (name, patterns) in &self.log.forbidden {
+            by_name.insert(name.clone(), patterns.iter().map(Pattern::literal_pieces).collect());
+        }
+        by_name
+    }
+
     /// Returns the length of the largest value that the built-in scenarios write.
     pub(crate) fn large_value_bytes(&self) -> u32 {
         self.max_value_bytes.unwrap_or(u32::MAX).min(LARGE_VALUE_BYTES)

@@ -309,6 +309,12 @@ impl Pattern {
         bound
     }
 
+    /// Returns the pieces of text that the pattern requires, in their order.
+    pub(crate) fn literal_pieces(&self) -> Vec<String> {
+        let ends = self.gaps.iter().map(|(_, end)| end);
+        std::iter::once(&self.prefix).chain(ends).cloned().collect()
+    }
+
     /// Returns the length of the text that the pattern requires.
     pub(crate) fn literal_len(&self) -> usize {
         self.prefix.len() + self.gaps.iter().map(|(_, end)| end.len()).sum::<usize>()

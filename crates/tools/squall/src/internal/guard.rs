@@ -36,6 +36,15 @@ pub(crate) const DEFAULT_ORIGIN: &str = "swarm";
 /// The name under which the power failure at the end of a run is [`Unsupported`].
 pub(crate) const FINAL_POWER_FAILURE: &str = "limits.final-power-failure";
 
+/// The name under which a server's whole stream of Raft events is [`Unsupported`].
+pub(crate) const RAFT_EVENTS: &str = "raft-events";
+
+/// The words before the line in the message about a server's forbidden line.
+pub(crate) const FORBIDDEN_LINE: &str = "it logged a forbidden line";
+
+/// The start of the message about a server's failed test program.
+pub(crate) const FAILED_PROGRAM: &str = "a program of the operator";
+
 /// A function that reads the scenario of an origin.
 pub type LoadOrigin<'a> = &'a dyn Fn(&CaseOrigin) -> Result<Scenario, String>;
 
@@ -243,7 +252,28 @@ pub(crate) fn unsupported(case: &Case, sut: &Sut) -> Vec<Unsupported> {
             parts.push(Unsupported { name, fault: None, reason });
         }
     }
+
+    // An observer writes its assertions to the file for Raft events, which only exists if some are declared.
+    if contract.server.is_expensive && contract.raft_events.is_empty() && may_be_observed(case) {
+        let reason = "its description lists none, so an observer can't report a failed assertion";
+        parts.push(Unsupported { name: RAFT_EVENTS.to_owned(), fault: None, reason });
+    }
     parts
+}
+
+/// Returns the constant text of the failure of `case`, or else its title.
+pub(crate) fn failure_message(case: &Case) -> &str {
+    let wording = case.scenario.expect.wording.as_ref();
+    wording.map_or(case.title.as_str(), |wording| wording.as_str())
+}
+
+/// Returns `true` if the bug of `case` is an assertion that a server's observer may have reported.
+fn may_be_observed(case: &Case) -> bool {
+    let message = failure_message(case);
+    let mut bugs = case.scenario.expect.signatures.iter();
+    bugs.any(|bug| bug.checks().all(|check| check == CheckId::Sut) && bug.kind() == "assertion")
+        && !message.contains(FORBIDDEN_LINE)
+        && !message.starts_with(FAILED_PROGRAM)
 }
 
 /// Returns `true` if only Raft events can reveal a `bug`.

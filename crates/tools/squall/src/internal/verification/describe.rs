@@ -185,6 +185,12 @@ impl fmt::Display for Blindness {
             Blindness::KnownFailure(name) => {
                 write!(f, "the known failure `{name}` may hide the bug")
             }
+            Blindness::EarlyEnd { name, .. } => {
+                write!(f, "the known failure `{name}` may have taken its place")
+            }
+            Blindness::ChangedPattern(name) => {
+                write!(f, "`log.forbidden.{name}` no longer matches the line that the case quotes")
+            }
             Blindness::Unreportable(signature) => write!(
                 f,
                 "the system no longer reports the events or makes the promise that {signature} \

@@ -8,6 +8,7 @@ use squall_scenario::{Case, Requirement};
 use squall_simulator::RunReport;
 use squall_trace::{
     CheckId, Exemption, FaultKind, Inconclusive, Signature, SignaturePattern, Verdict, Violation,
+    Wording,
 };
 
 use crate::internal::guard::{self, Unsupported};
@@ -44,14 +45,22 @@ pub enum Blindness {
     Inconclusive(Inconclusive),
     /// The bug's signature has occurred, but this exemption has excused it.
     Exempt(Exemption),
-    /// This known failure has ended the run early, or has the identity of the bug.
+    /// This known failure has the identity of the bug, or came with it and has ended the run early.
     KnownFailure(String),
+    /// A known failure that the saved run didn't have has ended the run early, or has stopped a node
+    /// under the bug's signature.
+    EarlyEnd {
+        name: String,
+        has_bug_signature: bool,
+    },
     /// The system lacks the events or the promise that this signature depends on.
     Unreportable(Signature),
     /// The bug's check had nothing to examine, for this reason.
     Untested(CheckId, &'static str),
     /// A server no longer has this table, field, forbidden line or test program.
     Undeclared(String),
+    /// The patterns of this forbidden line no longer match the line that the case quotes.
+    ChangedPattern(String),
     /// Too few faults or operations took effect. The text describes one that didn't.
     MissedStep(Option<String>),
     /// The run didn't reach these coverage points and checks, which the case requires.
@@ -134,6 +143,9 @@ fn blindness(case: &Case, run: &PlannedRun, report: &RunReport) -> Option<Blindn
     // Bugs are fixed one at a time, so a run with another, known bug usually counts. It doesn't if it
     // ended before its last check. Nor does it if the known failure has the identity of the case's
     // bug, because that may be the same bug with misleading evidence.
+    if let Some(reason) = early_end(case, run, report) {
+        return Some(reason);
+    }
     for violation in report.verdict.violations().iter().filter(|_| !signatures.is_empty()) {
         if let Some(name) = violation.status.known_as()
             && (!report.has_reached_end || is_bug(case, report, violation))
@@ -157,6 +169,36 @@ fn blindness(case: &Case, run: &PlannedRun, report: &RunReport) -> Option<Blindn
     (!unreached.is_empty()).then_some(Blindness::Unreached(unreached))
 }
 
+/// Returns the known failure that has ended a run early, unless it came with the bug of `case`. A failure
+/// with the bug's signature only has to stop a node, which then can't reach the bug either.
+fn early_end(case: &Case, run: &PlannedRun, report: &RunReport) -> Option<Blindness> {
+    let expect = &case.scenario.expect;
+    if expect.signatures.is_empty() {
+        return None;
+    }
+
+    let entries = &run.plan.scenario.known_failures;
+    let mut reason = None;
+    for violation in report.verdict.violations() {
+        let Some(name) = violation.status.known_as() else { continue };
+        if entries.iter().any(|entry| entry.name == name && entry.is_seen_with_bug()) {
+            continue;
+        }
+
+        let has_bug_signature =
+            expect.signatures.iter().any(|bug| bug.matches(&violation.signature));
+        let has_stopped_node = matches!(violation.signature.kind(), "halt" | "panic" | "hung");
+        if report.has_reached_end && !(has_bug_signature && has_stopped_node) {
+            continue;
+        }
+
+        if has_bug_signature || reason.is_none() {
+            reason = Some(Blindness::EarlyEnd { name: name.to_owned(), has_bug_signature });
+        }
+    }
+    reason
+}
+
 /// Returns a fault or setting that the failing run had, and that the system no longer supports.
 fn lost_support(case: &Case, run: &PlannedRun) -> Option<Unsupported> {
     let mut unsupported = guard::unsupported(case, &run.sut).into_iter();
@@ -167,10 +209,12 @@ fn lost_support(case: &Case, run: &PlannedRun) -> Option<Unsupported> {
     // Without that record, the case may list faults that its system has never supported. But shrinking
     // removes those, and nearly every system can restart its nodes.
     let is_shrunk = case.full_run.is_some() || case.scenario.limits.stop_on_violation;
+    let mut bugs = case.scenario.expect.signatures.iter();
+    let is_from_observer = bugs.any(|bug| bug.location() == Some("storage-contract"));
     unsupported.find(|part| match part.fault {
         Some(FaultKind::Crash | FaultKind::CrashLoop) => true,
         Some(_) => is_shrunk,
-        None => false,
+        None => is_from_observer && part.name == guard::RAFT_EVENTS,
     })
 }
 
@@ -209,19 +253,56 @@ fn missing_check(
 /// Returns the part of a server's description or state that has revealed `bug`, if it is gone.
 fn undeclared(case: &Case, bug: &SignaturePattern, report: &RunReport) -> Option<Blindness> {
     // Only the message tells these assertions from the ones in a system's own code.
-    let wording = case.scenario.expect.wording.as_ref();
-    let message = wording.map_or(case.title.as_str(), |wording| wording.as_str());
+    let message = guard::failure_message(case);
 
     let location = bug.location().filter(|location| !location.contains('*'))?;
     let name = match bug.checks().next()? {
         CheckId::Convergence => location,
-        CheckId::Sut if message.contains("it logged a forbidden line") => location,
-        CheckId::Sut if message.starts_with("a program of the operator") => ["workload", "check"]
+        CheckId::Sut if message.contains(guard::FORBIDDEN_LINE) => location,
+        CheckId::Sut if message.starts_with(guard::FAILED_PROGRAM) => ["workload", "check"]
             .into_iter()
             .find(|name| location.split('-').next() == Some(name))?,
         _ => return None,
     };
-    (!report.declared_locations.contains(name)).then(|| Blindness::Undeclared(name.to_owned()))
+    if !report.declared_locations.contains(name) {
+        return Some(Blindness::Undeclared(name.to_owned()));
+    }
+
+    let patterns = report.forbidden_patterns.get(name)?;
+    let is_forbidden = patterns.iter().any(|pieces| may_match_quoted_line(case, pieces));
+    (!is_forbidden).then(|| Blindness::ChangedPattern(name.to_owned()))
+}
+
+/// Returns `false` if the forbidden line that `case` quotes lacks the `pieces` of a pattern.
+///
+/// The title has the exact line, unless it is long or the user has chosen another title. The wording
+/// then still has the words without digits.
+fn may_match_quoted_line(case: &Case, pieces: &[String]) -> bool {
+    if let Some((_, line)) = case.title.split_once(guard::FORBIDDEN_LINE) {
+        let spaced = Vec::from_iter(pieces.iter().map(|piece| single_spaced(piece)));
+        if contains_in_order(line, spaced.iter().map(String::as_str)) {
+            return true;
+        }
+        if !line.ends_with("..") {
+            return false;
+        }
+    }
+
+    // The match may have been in the part of a very long line that a checksum replaces.
+    let Some(wording) = &case.scenario.expect.wording else { return true };
+    let Some((_, line)) = wording.as_str().split_once(guard::FORBIDDEN_LINE) else { return true };
+    let constant = Vec::from_iter(pieces.iter().map(|piece| Wording::of(piece)));
+    line.contains("(checksum ")
+        || contains_in_order(line, constant.iter().flat_map(|piece| piece.as_str().split('*')))
+}
+
+/// Returns `text` with the spacing that it has in a title.
+fn single_spaced(text: &str) -> String {
+    Vec::from_iter(text.split_whitespace()).join(" ")
+}
+
+fn contains_in_order<'a>(text: &str, mut pieces: impl Iterator<Item = &'a str>) -> bool {
+    pieces.try_fold(text, |rest, piece| Some(rest.split_once(piece)?.1)).is_some()
 }
 
 /// Returns a reason if a run had fewer faults and operations than the runs with the bug.

@@ -53,6 +53,8 @@ pub(super) struct Counts {
     pub(super) blindness: Option<Blindness>,
     /// The reason for a seed in which a declaration of the system has excused the bug.
     pub(super) declared_excuse: Option<Blindness>,
+    /// The reason for a seed that a known failure with the bug's signature has ended early.
+    pub(super) similar_failure: Option<Blindness>,
 }
 
 impl Counts {
@@ -71,6 +73,9 @@ impl Counts {
             }
             Finding::Blind(reason) if reason.is_declared_excuse() => {
                 self.declared_excuse = Some(reason);
+            }
+            Finding::Blind(reason @ Blindness::EarlyEnd { has_bug_signature: true, .. }) => {
+                self.similar_failure = Some(reason);
             }
             Finding::Blind(reason) => _ = self.blindness.get_or_insert(reason),
         }
@@ -123,6 +128,13 @@ fn decide_without_failure(case: &Case, saved: &Finding, others: &Counts) -> Outc
     let excuse = saved_blindness.clone().filter(Blindness::is_declared_excuse);
     if let Some(excuse) = excuse.or(others.declared_excuse.clone()) {
         return Outcome::BlindGuard(excuse);
+    }
+
+    // So may a known failure. If it has the bug's signature, or has taken the bug's place in the saved
+    // seed, it may well be that bug with another symptom.
+    let early_end = saved_blindness.clone().filter(|why| matches!(why, Blindness::EarlyEnd { .. }));
+    if let Some(reason) = early_end.or(others.similar_failure.clone()) {
+        return Outcome::BlindGuard(reason);
     }
 
     // Other seeds can stand in for one whose fault has missed, but not for one that has run into a

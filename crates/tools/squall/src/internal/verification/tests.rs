@@ -54,8 +54,17 @@ fn outcome_follows_from_the_findings() {
     let missed =
         Blind(Blindness::Inconclusive(Inconclusive::new(InconclusiveCause::MissedStep, "")));
 
+    let ended = |has_bug_signature| Blindness::EarlyEnd { name: "a".into(), has_bug_signature };
+    let similar = Blind(ended(true));
+    let unrelated = Blind(ended(false));
+    let companion = Blind(Blindness::KnownFailure("a".into()));
+
     // The first finding is that of the saved seed.
-    let table: [(&Case, &[&Finding], Outcome); 22] = [
+    let table: [(&Case, &[&Finding], Outcome); 26] = [
+        (&fixed, &[&Evidence, &Evidence, &Evidence, &similar], BlindGuard(ended(true))),
+        (&fixed, &[&unrelated, &Evidence, &Evidence], BlindGuard(ended(false))),
+        (&fixed, &[&Evidence, &Evidence, &Evidence, &unrelated], Fixed),
+        (&fixed, &[&companion, &Evidence, &Evidence], Fixed),
         (&fixed, &[&Evidence, &Evidence, &Evidence], Fixed),
         (&fixed, &[&Evidence, &Evidence], TooFewSeeds),
         (&fixed, &[&Evidence, &Evidence, &blind], TooFewSeeds),
@@ -172,5 +181,28 @@ fn seed_is_blind_unless_the_server_still_has_what_revealed_the_bug() {
             finding_if_declared("users"),
             Finding::Blind(Blindness::Undeclared(name.into()))
         );
+    }
+}
+
+#[test]
+fn pattern_of_a_forbidden_line_must_match_the_title_or_else_the_wording() {
+    let quoted = "it logged a forbidden line: ERROR code 7 in the log";
+    let expect = "verdict = 'pass', signatures = ['sut/assertion#error'], \
+                  wording = 'it logged a forbidden line: ERROR code*in the log'";
+    for (title, pattern, counts) in [
+        (quoted, "ERROR  code 7*log", true),
+        (quoted, "ERROR code 8", false),
+        ("it logged a forbidden line: ERROR co..", "7 in the log", true),
+        ("my title", "ERROR code 7", true),
+        ("my title", "log*ERROR", false),
+    ] {
+        let mut case = case(expect, "");
+        case.title = title.to_owned();
+        let found = finding_with(&case, |report| {
+            let pieces = pattern.split('*').map(str::to_owned).collect();
+            report.declared_locations.insert("error".to_owned());
+            report.forbidden_patterns.insert("error".to_owned(), vec![pieces]);
+        });
+        assert_eq!(found == Finding::Evidence, counts, "{title}, {pattern}");
     }
 }
