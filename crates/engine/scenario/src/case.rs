@@ -49,9 +49,6 @@ use crate::syntax::quantity::write_seed;
 /// major number.
 pub const CASE_VERSION: &str = "1.4";
 
-/// The start of the names of the known failures in which a case lists the other failures of its run.
-pub const OTHER_FAILURES: &str = "seen-with-this-bug";
-
 /// A saved run: a scenario, a seed and the expected verdict.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Case {

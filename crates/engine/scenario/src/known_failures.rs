@@ -21,13 +21,15 @@ use serde_json::{Value as Json, json};
 use squall_system::Nanos;
 use squall_trace::{Circumstance, LINE_SEPARATOR, Query, Signature, SignaturePattern, Violation};
 
-use crate::case::OTHER_FAILURES;
 use crate::expect::signature;
 use crate::syntax::quantity::format_duration;
 use crate::syntax::reader::{Reader, Table};
 use crate::syntax::schema::{self, list, one_of, one_or_more, properties, reference, table, text};
 use crate::syntax::source::Node;
 use crate::trigger::event_filter;
+
+/// The start of the names of the known failures in which a case lists the other failures of its run.
+pub const OTHER_FAILURES: &str = "seen-with-this-bug";
 
 /// A `[[failure]]` entry, which describes one bug.
 #[derive(Clone, Debug, PartialEq, Eq)]

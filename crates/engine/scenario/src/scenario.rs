@@ -15,10 +15,9 @@ use squall_trace::CoveragePoint;
 use squall_trace::{Query, Violation, Wording};
 
 use crate::assertion::Assertion;
-use crate::case::OTHER_FAILURES;
 use crate::expect::{Expectation, RecoveryBounds};
 use crate::faults::{LinkOptions, RandomFaultGenerator, ScriptedFault};
-use crate::known_failures::KnownFailure;
+use crate::known_failures::{KnownFailure, OTHER_FAILURES};
 use crate::syntax::codec::{Choice, Nodes, section};
 use crate::tier::{TierCounts, TierName};
 use crate::workload::Workload;

@@ -17,12 +17,21 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch}
 use crate::address_book::AddressBook;
 use crate::cluster_id::{ClusterId, Founders};
 use crate::disk::{DataDir, DirState};
-use crate::first_start::{Invitation, Obstacle, Report};
-use crate::http::BodyBudget;
 use crate::log::LogRateLimiter;
+use crate::report::{Invitation, Obstacle, Report};
 use crate::settings::ServerSettings;
 use crate::url::Url;
 use crate::wire::{PeerFrame, RaftMessage};
+
+/// The limit on the total size of in-flight request bodies.
+const BODY_BUDGET_BYTES: usize = 128 << 20;
+
+/// The memory that all request bodies share.
+pub(crate) struct BodyBudget {
+    pub(crate) bytes: Semaphore,
+    /// A signal that an upload is waiting for memory.
+    pub(crate) shortage: Notify,
+}
 
 /// A snapshot of the key-value pairs at or after a given key, taken after applying the entry at
 /// `index`.
@@ -168,7 +177,10 @@ impl SharedState {
             rejection_log_limit: LogRateLimiter::default(),
             mailbox,
             mailbox_capacity: Arc::new(Semaphore::new(QUEUE_BYTES)),
-            body_budget: BodyBudget::new(),
+            body_budget: BodyBudget {
+                bytes: Semaphore::new(BODY_BUDGET_BYTES),
+                shortage: Notify::new(),
+            },
             raft_status: Mutex::default(),
             state_bytes: AtomicU64::default(),
             address_book: Mutex::new(book),

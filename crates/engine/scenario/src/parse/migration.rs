@@ -1,6 +1,6 @@
 //! The migration of case files from format 1.1, in which some keys had other names.
 
-use crate::case::OTHER_FAILURES;
+use crate::known_failures::OTHER_FAILURES;
 use crate::syntax::source::{Field, Node, Span, Value};
 
 /// Rewrites the tree of a case in format 1.1 to the current keys. Any other tree is left alone.

@@ -69,7 +69,7 @@ mod tests {
     use squall_system::RaftStatus;
 
     use super::*;
-    use crate::first_start::{Membership, Report};
+    use crate::report::{Membership, Report};
 
     /// Returns the report of a member that has applied a membership of nodes 1 to `voters`.
     fn report(applied: u64, voters: u64) -> Report {

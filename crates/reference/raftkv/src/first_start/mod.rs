@@ -10,20 +10,18 @@
 mod founding;
 mod joining;
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::fmt;
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use serde::{Deserialize, Serialize};
-use squall_system::{Halt, NodeId, NodeSet, RaftStatus};
+use squall_system::{Halt, NodeId, NodeSet};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::cluster_id::{ClusterId, Founders};
 use crate::disk::DirState;
 use crate::driver::disk_failed;
 use crate::peers::{Answer, PeerTls, dial};
+use crate::report::{Invitation, Obstacle, Report};
 use crate::shared::{ExpulsionReason, SharedState};
 use founding::Step;
 
@@ -33,124 +31,8 @@ const BACKOFF_RANGE: [Duration; 2] = [Duration::from_millis(10), Duration::from_
 /// How long a node waits without a warning. Nodes that start together always wait briefly.
 const QUIET_PERIOD: Duration = Duration::from_secs(1);
 
-/// A node's description of its own data directory, which is part of every handshake.
-#[derive(Clone, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(crate) struct Report {
-    /// The random ID of the directory.
-    pub(crate) disk: u64,
-    /// The node's cluster, or `None` during its first start.
-    pub(crate) cluster_id: Option<ClusterId>,
-    /// The list of founders that the directory has recorded.
-    pub(crate) founders: Option<Founders>,
-    /// The number of founders that the node expects, or 0 if it is joining.
-    #[serde(default)]
-    pub(crate) founder_count: u64,
-    /// The members that the node knows.
-    pub(crate) membership: Option<Membership>,
-    /// The members that the node has seen return on another disk.
-    #[serde(default)]
-    pub(crate) lost: BTreeSet<NodeId>,
-}
-
 /// The latest report of each peer that is reachable.
 type Reports = BTreeMap<NodeId, Report>;
-
-/// A cluster's members, as of a log index.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
-pub(crate) struct Membership {
-    applied: u64,
-    voter_bits: u64,
-    learner_bits: u64,
-}
-
-impl Membership {
-    fn voters(self) -> NodeSet {
-        NodeSet::from_bits(self.voter_bits)
-    }
-
-    fn contains(self, id: NodeId) -> bool {
-        NodeSet::from_bits(self.voter_bits | self.learner_bits).contains(id)
-    }
-}
-
-impl From<RaftStatus> for Membership {
-    fn from(status: RaftStatus) -> Self {
-        Membership {
-            applied: status.applied,
-            voter_bits: status.voters.bits(),
-            learner_bits: status.learners.bits(),
-        }
-    }
-}
-
-/// The cluster of the first member that has connected to a joining node.
-///
-/// A joining node doesn't pick its cluster from `--cluster`, which might point to one that has
-/// added another machine under the same node ID.
-#[derive(Clone, Debug)]
-pub(crate) struct Invitation {
-    pub(crate) cluster_id: ClusterId,
-    pub(crate) founders: Option<Founders>,
-}
-
-/// The reason why a node can't start Raft yet.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Obstacle {
-    /// The node has yet to hear from its peers.
-    Starting,
-    /// These founders haven't answered, or haven't confirmed the list of founders.
-    AbsentFounders(NodeSet),
-    /// This peer expects another number of founders.
-    OtherFlags(NodeId),
-    /// This peer belongs to a cluster that the node's disk has not founded.
-    OtherCluster(NodeId),
-    /// No founder has started, and one has recorded a disk that no longer exists.
-    ReplacedDisk,
-    /// The node is joining, and no cluster is known to have added it.
-    NotAdded,
-    /// The node is joining, and needs some of these voters to register its disk.
-    AbsentVoters(NodeSet),
-}
-
-impl fmt::Display for Obstacle {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Obstacle::Starting => write!(f, "the node is starting"),
-            Obstacle::AbsentFounders(absent) => write!(
-                f,
-                "waiting for {absent}: a first start needs every node in --cluster, so start them"
-            ),
-            Obstacle::OtherFlags(peer) => write!(
-                f,
-                "waiting for node {peer}, which was started with --join or with another number \
-                 of nodes in --cluster; start all initial members with the same list"
-            ),
-            Obstacle::OtherCluster(peer) => write!(
-                f,
-                "waiting, because node {peer} belongs to a cluster that was founded without this \
-                 data directory. If this node is new, add it with `raftkv conf add` and start it \
-                 with --join. If it has lost its disk, remove it and add it under a new id. If \
-                 the directory of node {peer} is left over from an earlier cluster, move it away"
-            ),
-            Obstacle::ReplacedDisk => write!(
-                f,
-                "cannot found the cluster, because a data directory was replaced during the \
-                 first start. No node has any data yet, so stop all of them, empty their \
-                 directories, and start them again"
-            ),
-            Obstacle::NotAdded => write!(
-                f,
-                "waiting to be added to a cluster; run `raftkv conf add` with this node's id and \
-                 URL, and make sure that the members are running"
-            ),
-            Obstacle::AbsentVoters(absent) => write!(
-                f,
-                "waiting for {absent}: a new member needs a majority of the other voters, so \
-                 start them"
-            ),
-        }
-    }
-}
 
 /// Waits until the data directory has a cluster ID.
 ///

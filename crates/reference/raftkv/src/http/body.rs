@@ -10,16 +10,14 @@ use bytes::{Bytes, BytesMut};
 use http_body_util::BodyExt;
 use hyper::StatusCode;
 use hyper::body::{Body, Incoming};
-use tokio::sync::{Notify, Semaphore, SemaphorePermit};
+use tokio::sync::SemaphorePermit;
 use tokio::time::{Instant, sleep, timeout};
 
 use super::route::HttpError;
+use crate::shared::BodyBudget;
 
 /// The maximum size of a request body, which equals the node's limit for values.
 const MAX_BODY_BYTES: usize = 1 << 20;
-
-/// The limit on the total size of in-flight request bodies.
-const BUDGET_BYTES: usize = 128 << 20;
 
 /// Timeout for receiving a request body.
 const BODY_TIMEOUT: Duration = Duration::from_secs(10);
@@ -30,13 +28,6 @@ const STALL_TIMEOUT: Duration = Duration::from_millis(250);
 /// How long an upload waits for memory. This leaves the others enough time to count as stalled.
 const BUDGET_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// The memory that all request bodies share.
-pub(crate) struct BodyBudget {
-    bytes: Semaphore,
-    /// A signal that an upload is waiting for memory.
-    shortage: Notify,
-}
-
 /// A complete request body.
 pub(super) struct ReceivedBody<'a> {
     pub(super) bytes: Bytes,
@@ -45,10 +36,6 @@ pub(super) struct ReceivedBody<'a> {
 }
 
 impl BodyBudget {
-    pub(crate) fn new() -> Self {
-        BodyBudget { bytes: Semaphore::new(BUDGET_BYTES), shortage: Notify::new() }
-    }
-
     /// Reads a request body.
     ///
     /// # Errors

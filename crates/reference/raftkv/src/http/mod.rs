@@ -32,7 +32,6 @@ use tokio_rustls::TlsAcceptor;
 
 use crate::peers::Stream;
 use crate::shared::SharedState;
-pub(crate) use body::BodyBudget;
 
 /// Timeout for receiving a request's headers, which is also the idle timeout.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);

@@ -34,8 +34,8 @@ use tokio::io::WriteHalf;
 
 use super::{Connection, Stream};
 use crate::cluster_id::{ClusterId, Founders};
-use crate::first_start::{Invitation, Report};
 use crate::random::random_bytes;
+use crate::report::{Invitation, Report};
 use crate::wire::{self, ConnectionError};
 
 use crate::shared::{DriverEvent, ExpulsionReason, SharedState};
