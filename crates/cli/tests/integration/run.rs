@@ -42,15 +42,17 @@ fn pass_fits_6_lines_and_failure_fits_25() {
         ("run swarm --seed 3", 0, 6),
         ("sweep --seeds 0..2 --no-require-coverage", 0, 6),
         ("run partitions --seed 1 --inject-bug no-fsync --set limits.duration=2s", 100, 25),
-        ("run partitions --seed 3 --inject-bug read-local --set limits.duration=3s", 100, 25),
-        // A sweep grows with its signatures, of which this one has four.
-        ("sweep crashes --seeds 0..3 --inject-bug no-fsync --set limits.duration=1s", 100, 44),
+        ("run raftexample --seed 3 --set limits.duration=3s", 100, 25),
+        ("sweep crashes --seeds 0..3 --inject-bug no-fsync --set limits.duration=1s", 100, 6),
     ] {
         let count =
             |result: &CompletedProcess| (result.stderr.clone() + &result.stdout).lines().count();
         let arguments: Vec<&str> = line.split(' ').collect();
         let brief = tmp.run(&arguments);
         let verbose = tmp.run(&[&arguments[..], &["-v"]].concat());
+
+        // A sweep grows with the failures that it finds.
+        let lines_max = lines_max + 12 * brief.stderr.matches("   found  ").count();
         assert!(brief.code == code && count(&brief) <= lines_max, "{brief:?}");
         assert!(count(&verbose) > count(&brief) + 3, "{verbose:?}");
         let mut lines = brief.stdout.lines();

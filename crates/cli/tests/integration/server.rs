@@ -550,7 +550,7 @@ fn corpus_stores_a_relative_path_to_a_description_in_the_project() {
 }
 
 #[test]
-fn case_is_inconclusive_if_its_faults_no_longer_take_place() {
+fn case_is_untested_if_its_faults_no_longer_take_place() {
     let tmp = with_single_node("server-late");
     let replay = |fault_at: &str| {
         let case = format!(
@@ -572,7 +572,7 @@ fn case_is_inconclusive_if_its_faults_no_longer_take_place() {
     let in_time = replay("1400ms");
     assert!(in_time.code == 7 && in_time.stdout.contains("did not occur in"), "{in_time:?}");
     let too_early = replay("0s");
-    assert!(too_early.code == 5 && too_early.stdout.contains("but no seed"), "{too_early:?}");
+    assert!(too_early.code == 6 && too_early.stdout.contains("had no effect"), "{too_early:?}");
 }
 
 #[test]
