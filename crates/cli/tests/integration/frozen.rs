@@ -108,7 +108,9 @@ fn check_reading(tmp: &TestDir, trace: &str) {
 /// Passes a failing trace to every command that simulates it.
 fn check_simulating(tmp: &TestDir, trace: &str, trust: &str) {
     let replayed = run(tmp, &format!("replay {trace} {trust}"), &[7, 100]);
-    assert!(replayed.stdout.contains("another build wrote this trace"), "{replayed:?}");
+    // The newest folder may be from this very build.
+    let outcomes = ["another build wrote this trace", "same events, same hash"];
+    assert!(outcomes.iter().any(|text| replayed.stdout.contains(text)), "{replayed:?}");
 
     // Whether these find the failure depends on the run.
     run(tmp, &format!("shrink {trace} --max-events 1 -o small.case.toml {trust}"), &SIMULATED);
