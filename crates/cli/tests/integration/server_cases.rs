@@ -193,11 +193,15 @@ fn known_failure_that_takes_the_place_of_a_bug_leaves_its_case_untested() {
 }
 
 #[test]
-fn further_lines_of_a_rust_message_belong_to_its_identity() {
+fn further_lines_of_a_message_belong_to_its_identity() {
     let panic =
         r"thread 'a' panicked at src/a.rs:7:5:\nassertion failed\n  left: WORD\n right: x\n";
     let error = r"Error: cannot open the store\n\nCaused by:\n    WORD\n";
-    for (message, end) in [(panic, ""), (panic, "exit 101"), (error, "exit 1")] {
+    let java = r#"Exception in thread \"a\" kv.Gap\n\tat kv.A.b(Native Method)\nCaused by: kv.Eof: WORD\n"#;
+    let plain = r"FATAL cannot open the store:\nit has WORD\n";
+    for (message, end) in
+        [(panic, ""), (panic, "exit 101"), (error, "exit 1"), (java, ""), (plain, "exit 1")]
+    {
         let script =
             |word| format!("sleep 0.5; printf \"{}\"; {end}", message.replace("WORD", word));
         let tmp = project("lines", 1, SINGLE, &script("apples"));

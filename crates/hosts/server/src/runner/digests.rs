@@ -107,7 +107,7 @@ impl Comparer {
 pub(super) fn read(log: &mut Log, now: Nanos) -> String {
     let line = log.exact_last_line(now);
 
-    // A state must be parsed as it was written. One that the log has split is too long anyway, and its
+    // A state must be parsed as it was written. One that the log has cut off is too long anyway, and its
     // start is enough to show that.
     let raw = log.raw_last_line();
     let is_intact = str::from_utf8(raw).is_ok() || states::check_length(raw).is_err();

@@ -340,6 +340,7 @@ impl ServerNode {
 impl Drop for ServerNode {
     fn drop(&mut self) {
         halt::report_thread_panics(&self.machine, Nanos::MAX);
+        self.machine.log.borrow_mut().check_unfinished_line(Nanos::MAX);
 
         // Find the packets that are still on the node, before the kill adds its own.
         let machine = &mut self.machine;

@@ -59,6 +59,8 @@ fn exit_after_a_disk_error_must_name_the_error() {
         "kill -STOP $!; echo ERROR no space left; sleep 1; echo INFO stopped; exit 1",
         "echo cannot append: no space left; echo exiting; exit 1",
         "echo ERROR cannot save: no space left; echo FATAL cannot continue; exit 1",
+        "echo ERROR cannot save: no space left; echo ERROR storage failure, giving up; exit 1",
+        "echo ERROR cannot save: no space left; echo FATAL cannot save, so we must stop; exit 1",
         "echo ERROR cannot save; echo java.io.IOException: No space left on device; \
          echo '  at Log.append(Log.java:7)'; echo FATAL cannot continue; exit 1",
         "echo 'Exception in thread \"main\" java.io.SyncFailedException: sync failed'; exit 1",
@@ -76,6 +78,13 @@ fn exit_after_a_disk_error_must_name_the_error() {
         ("echo FATAL bad index; echo ERROR no space left; exit 1", "bad-index"),
         ("echo ERROR no space left; echo the log has gaps; exit 1", "the-log-has-gaps"),
         ("echo fatal: bad index; exit 1", "bad-index"),
+        ("echo ERROR no space left; echo FATAL bad index; exit 1", "bad-index"),
+        ("printf 'ERROR no space left\\nFATAL bad index\\n'; exit 1", "bad-index"),
+        (
+            "echo ERROR no space left; echo FATAL bad index, giving up; exit 1",
+            "bad-index-giving-up",
+        ),
+        ("echo ERROR no space left; echo FATAL журнал повреждён; exit 1", "журнал-повреждён"),
         ("echo ERROR no space left; sleep 0.03; echo FATAL bad index; exit 1", "bad-index"),
         ("echo ERROR no space left; echo INFO retrying; echo FATAL bad index; exit 1", "bad-index"),
         (&format!("echo ERROR no space left; {}", panic("bad index")), "bad-index"),

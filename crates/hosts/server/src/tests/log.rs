@@ -52,6 +52,22 @@ fn long_line_is_matched_as_a_whole() {
 }
 
 #[test]
+fn text_across_two_events_of_a_long_line_is_not_missed() {
+    let line = |text| preceded_by(&format!("printf '%01048570d {text}\\n' 0"));
+    run(&line("is corrupt"), 1, "", &[]).assert_fails("sut/assertion#corrupt");
+
+    let outcome = run(&line("mismatch"), 1, "assert = [{ never = 'k:log mismatch' }]", &[]);
+    assert!(outcome.signature().contains("search for a shorter text"), "{}", outcome.signature());
+}
+
+#[test]
+fn unfinished_line_is_checked_if_the_power_fails() {
+    let server = preceded_by("[ -e said ] || { : > said; sync; printf 'it is corrupt'; sleep 9; }");
+    let crash = "fault = [{ crash = { at = '90ms', for = '1ms', node = 'n1', how = 'power' } }]";
+    run(&server, 1, crash, &[]).assert_fails("sut/assertion#corrupt (first-start)");
+}
+
+#[test]
 fn only_lines_that_the_trial_never_saw_are_unusual() {
     let fault =
         "[[fault]]\ndisk = { at = '100ms', for = '190ms', node = 'n1', what = 'full', room = 0 }";
@@ -109,4 +125,10 @@ fn nightly_selected_lines_beyond_their_limit_leave_the_run_without_a_verdict() {
 #[test]
 fn server_that_floods_its_log_is_stopped() {
     run(&preceded_by("exec yes ''"), 1, "", &[]).assert_fails("sut/hung#endless-loop");
+}
+
+#[test]
+#[ignore = "it writes 256 MiB of output"]
+fn endless_line_is_stopped() {
+    run(&preceded_by("exec cat /dev/zero"), 1, "", &[]).assert_fails("sut/hung#endless-loop");
 }

@@ -10,8 +10,8 @@ use squall_linux::Exit;
 use squall_system::{DiskError, HaltReason};
 
 use super::log_lines::{
-    Level, first_record, has_exception, has_fatal_level, is_failed_check, is_failure,
-    is_goroutine_heading, is_panic, is_runtime_error, matches_any, may_be_reason, python_causes,
+    Level, first_record, has_exception, has_fatal_level, is_failure, is_goroutine_heading,
+    is_panic, is_runtime_error, matches_any, may_be_reason, only_gives_up, python_causes,
 };
 use crate::description::ExpectedExits;
 
@@ -81,26 +81,23 @@ impl LastWords {
         self.message().chain(self.stated_cause()).any(|line| DiskError::is_named_in(line))
     }
 
-    /// Returns the error record that directly precedes a fatal record, as in "ERROR cannot save: …" and
-    /// "FATAL cannot continue".
+    /// Returns the error record that directly precedes a fatal record without a reason of its own, as in
+    /// "ERROR cannot save: …" and "FATAL cannot continue".
     fn stated_cause(&self) -> &[String] {
-        if !self.fatal_message.first().is_some_and(|line| has_fatal_level(line)) {
-            return &[];
-        }
-
-        // A panic, an exception or a failed assertion is often a bug in the error's handler. It has to
-        // name the error itself, even if a logger has given it a fatal level.
-        let record = first_record(&self.fatal_message);
-        if self.has(is_panic) || has_exception(record) || is_failed_check(&record[0]) {
+        // A panic or an exception is often a bug in the error's handler. It has to name the error
+        // itself, whatever a logger has put before it.
+        let Some(fatal) = self.fatal_message.first() else { return &[] };
+        if self.has(is_panic) || has_exception(first_record(&self.fatal_message)) {
             return &[];
         }
 
         // A record may continue with a stack trace, whose lines have no level.
-        match self.lead_in.iter().rposition(|line| Level::of(line).is_some()) {
+        let cause = match self.lead_in.iter().rposition(|line| Level::of(line).is_some()) {
             Some(start) if Level::of(&self.lead_in[start]) == Some(Level::Harmless) => &[],
             Some(start) => &self.lead_in[start..],
-            None => &self.lead_in,
-        }
+            None => &self.lead_in[..],
+        };
+        if only_gives_up(fatal, cause) { cause } else { &[] }
     }
 
     /// Returns whether the fatal message is an exception, and has directly preceded the exit.

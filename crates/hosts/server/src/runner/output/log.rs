@@ -19,10 +19,10 @@ use super::event_stream::EventStream;
 use super::exit::{LastWords, is_abort};
 use super::flood::FloodMeter;
 use super::log_lines::{
-    CPP_BANNER, EXPLANATION_WINDOW, Level, MAX_QUOTED_LETTERS, continuation, guess_fatal_line,
-    has_fatal_level, is_failure, is_panic, matches_any, may_be_reason, quote, rest_of_error,
-    signature, test_signature, top_frame,
+    CPP_BANNER, EXPLANATION_WINDOW, Level, MAX_QUOTED_LETTERS, guess_fatal_line, has_fatal_level,
+    is_failure, is_panic, matches_any, may_be_reason, signature, test_signature, top_frame,
 };
+use super::message::Output;
 use super::repeats::{MAX_REPEATS, Repeats};
 use super::thread_panics::{EXCEPTION_BANNER, ThreadPanics};
 use crate::NOTE_PROGRAM;
@@ -32,8 +32,11 @@ use crate::runner::deployment::lifecycle::Lifecycle;
 use crate::runner::deployment::readiness::Milestone;
 use crate::template::{Pattern, Placeholder};
 
-/// The length at which a line is split, so that a program without newlines can't exhaust the memory.
-const MAX_LINE_BYTES: usize = 1 << 20;
+/// The length at which a line counts as endless, so that it can't exhaust the memory.
+const MAX_LINE_BYTES: usize = 256 << 20;
+
+/// The most text in one event. A longer line becomes several events.
+const MAX_EVENT_BYTES: usize = 1 << 20;
 
 /// The length at which a line about an assertion counts as invalid.
 const MAX_ASSERTION_BYTES: usize = 16 << 20;
@@ -70,19 +73,17 @@ pub(crate) struct Log {
     unfinished_deadline: Option<Nanos>,
     /// The length that `unfinished` had when it was last checked.
     checked_bytes: usize,
-    /// Whether `unfinished` is the rest of a line that has been split.
-    is_continuation: bool,
+    /// Whether a line has exceeded [`MAX_LINE_BYTES`].
+    has_endless_line: bool,
     unfinished_assertion: Vec<u8>,
-    /// The problem with a line that may have been a failed assertion, but can't be read.
-    invalid_assertion: Option<String>,
+    /// The problem with a line that may have failed the run, but can't be judged.
+    unusable_line: Option<String>,
     pub(crate) raft_events: EventStream,
     /// The latest lines of the current program.
     recent: VecDeque<(Nanos, String)>,
     /// The total length of the `recent` lines.
     recent_bytes: usize,
-    /// A checksum of the latest line as it was written, if `recent` has lost any of its bytes.
-    line_checksum: Option<u32>,
-    /// The latest line as it was written, or the first piece of one that has been split.
+    /// The latest line as it was written.
     raw_line: Vec<u8>,
     /// The latest time at which the server is known not to have been shutting down.
     working_at: Nanos,
@@ -115,13 +116,12 @@ impl Log {
             unfinished: Vec::new(),
             unfinished_deadline: None,
             checked_bytes: 0,
-            is_continuation: false,
+            has_endless_line: false,
             unfinished_assertion: Vec::new(),
-            invalid_assertion: None,
+            unusable_line: None,
             raft_events: EventStream::new(deployment, node),
             recent: VecDeque::new(),
             recent_bytes: 0,
-            line_checksum: None,
             raw_line: Vec::new(),
             working_at: 0,
             status: NodeStatus::default(),
@@ -168,16 +168,10 @@ impl Log {
         // level, and break the patterns that a user has copied from the screen.
         let bytes = std::mem::take(&mut self.unfinished);
         let line = strip_str(&String::from_utf8_lossy(&bytes)).to_string();
-        let is_blank = line.trim().is_empty();
-        if self.is_continuation || !is_blank {
-            self.update_line_checksum(&bytes, &line);
-        }
-        if is_blank {
+        if line.trim().is_empty() {
             return;
         }
-        if !self.is_continuation {
-            self.raw_line = bytes;
-        }
+        self.raw_line = bytes;
 
         self.deployment
             .show(|activity| activity.record_line(self.node, self.program.as_deref(), &line));
@@ -211,24 +205,12 @@ impl Log {
 
         self.recent_bytes += line.len();
         self.recent.push_back((now, line));
-        while self.recent.len() > MAX_RECENT_LINES || self.recent_bytes > MAX_RECENT_BYTES {
-            let (_, oldest) = self.recent.pop_front().expect("the limits allow one line");
+        while self.recent.len() > MAX_RECENT_LINES
+            || self.recent.len() > 1 && self.recent_bytes > MAX_RECENT_BYTES
+        {
+            let (_, oldest) = self.recent.pop_front().expect("there are several lines");
             self.recent_bytes -= oldest.len();
         }
-    }
-
-    /// Accounts for the `bytes` that have become `text`, which may only be a piece of a line.
-    fn update_line_checksum(&mut self, bytes: &[u8], text: &str) {
-        let is_whole = !self.is_continuation && bytes.len() < MAX_LINE_BYTES;
-        if is_whole && text.as_bytes() == bytes {
-            self.line_checksum = None;
-            return;
-        }
-
-        let earlier = self.line_checksum.filter(|_| self.is_continuation);
-        let mut hasher = crc32fast::Hasher::new_with_initial(earlier.unwrap_or(0));
-        hasher.update(bytes);
-        self.line_checksum = Some(hasher.finalize());
     }
 
     /// Returns whether the trial has never seen a line like this one, and then counts its repetitions.
@@ -239,10 +221,7 @@ impl Log {
             return false;
         }
 
-        // The pieces of a very long line may all look alike, but it was only logged once.
-        if !self.is_continuation
-            && self.repeats.is_excessive(wording, now, self.deployment.requests.get())
-        {
+        if self.repeats.is_excessive(wording, now, self.deployment.requests.get()) {
             let line = abridge(line, MAX_QUOTED_LETTERS);
             let problem =
                 format!("it has logged this over {MAX_REPEATS} times without a pause: {line}");
@@ -258,12 +237,36 @@ impl Log {
 
     /// Reports a line as an event, if there is room or a filter selects it.
     fn report_line(&mut self, program: &str, line: &str, unusual: bool, has_room: bool) {
-        let program = program.to_owned().into();
-        let kind = EventKind::Log { node: self.node, program, text: line.into(), unusual };
-        let event = Event { seq: 0, at: 0, cause: Event::NO_CAUSE, kind };
-        if has_room || self.deployment.config.selects_line(&event) {
-            self.deployment.count_output(line);
-            self.report(event.kind);
+        let node = self.node;
+        let event_of = |text: &str| {
+            let program = program.to_owned().into();
+            let kind = EventKind::Log { node, program, text: text.into(), unusual };
+            Event { seq: 0, at: 0, cause: Event::NO_CAUSE, kind }
+        };
+        let events = Vec::from_iter(pieces(line).map(event_of));
+
+        // A filter only sees events, so it would miss text that spans two of them.
+        if events.len() > 1 {
+            let whole = event_of(line);
+            let mut filters = self.deployment.config.log_filters.iter();
+            if let Some(filter) = filters.find(|filter| {
+                filter.may_match_pending(&whole)
+                    && !events.iter().any(|event| filter.may_match_pending(event))
+            }) {
+                self.unusable_line = Some(format!(
+                    "the filter `{}` matches a log line of over {} MiB, but none of the events \
+                     into which that line is split; search for a shorter text",
+                    filter.as_str(),
+                    MAX_EVENT_BYTES >> 20
+                ));
+            }
+        }
+
+        for (event, piece) in events.into_iter().zip(pieces(line)) {
+            if has_room || self.deployment.config.selects_line(&event) {
+                self.deployment.count_output(piece);
+                self.report(event.kind);
+            }
         }
     }
 
@@ -339,7 +342,7 @@ impl Log {
                 assertions::report(&self.deployment, self.node, &line, reports_disk_error)
                 && (has_ended || !error.is_eof())
             {
-                self.invalid_assertion = Some(assertions::describe_invalid_line(&line, &error));
+                self.unusable_line = Some(assertions::describe_invalid_line(&line, &error));
             }
 
             if has_ended {
@@ -392,28 +395,29 @@ impl Log {
         self.announcement(&self.deployment.config.description.log.removed, 0).is_some()
     }
 
-    /// Returns the last `count` lines, with a separator between them.
+    /// Returns the last `count` lines, with a separator between them. A very long one is cut off.
     pub(crate) fn tail(&mut self, now: Nanos, count: usize) -> String {
         self.end_line(now);
         let lines = self.recent.iter().skip(self.recent.len().saturating_sub(count));
-        lines.map(|(_, line)| line.trim()).collect::<Vec<_>>().join(" | ")
+        Vec::from_iter(lines.filter_map(|(_, line)| pieces(line.trim()).next())).join(" | ")
     }
 
     /// Returns the last line, for a comparison with that of another program.
     ///
-    /// The log splits a very long line, and drops control characters and invalid UTF-8. Two different
+    /// The log cuts off a very long line, and drops control characters and invalid UTF-8. Two different
     /// lines must not become equal that way, so such a line is followed by a checksum of all its bytes.
     pub(crate) fn exact_last_line(&mut self, now: Nanos) -> String {
         let line = self.tail(now, 1);
-        match self.line_checksum {
-            Some(checksum) => format!("{line} (checksum of the whole line: {checksum:08x})"),
-            None => line,
+        let Some((_, whole)) = self.recent.back() else { return line };
+        if whole.len() <= MAX_EVENT_BYTES && whole.as_bytes() == self.raw_line {
+            return line;
         }
+        format!("{line} (checksum of the whole line: {:08x})", crc32fast::hash(&self.raw_line))
     }
 
     /// Returns the bytes of the line that has ended last, or the start of a very long one.
     pub(crate) fn raw_last_line(&self) -> &[u8] {
-        &self.raw_line
+        &self.raw_line[..self.raw_line.len().min(MAX_EVENT_BYTES)]
     }
 
     /// Returns the position in `recent` of the first line that was logged just before `now`.
@@ -531,14 +535,20 @@ impl Observer for Log {
             self.end_line(now);
         }
 
-        for &byte in bytes {
-            if byte != b'\n' {
-                self.unfinished.push(byte);
+        for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
+            match piece.strip_suffix(b"\n") {
+                Some(end_of_line) => {
+                    self.unfinished.extend_from_slice(end_of_line);
+                    self.end_line(now);
+                }
+                None => self.unfinished.extend_from_slice(piece),
             }
-            if byte == b'\n' || self.unfinished.len() == MAX_LINE_BYTES {
-                self.end_line(now);
-                self.is_continuation = byte != b'\n';
-            }
+        }
+
+        if self.unfinished.len() > MAX_LINE_BYTES {
+            self.unfinished = Vec::new();
+            self.checked_bytes = 0;
+            self.has_endless_line = true;
         }
 
         if self.unfinished.len() > self.checked_bytes {
@@ -547,7 +557,7 @@ impl Observer for Log {
     }
 
     fn unacceptable_output(&self) -> Option<Exit> {
-        if let Some(problem) = &self.invalid_assertion {
+        if let Some(problem) = &self.unusable_line {
             return Some(Exit::Unsupported(problem.clone()));
         }
         if self.deployment.logged_bytes.get() > MAX_SELECTED_BYTES {
@@ -556,6 +566,10 @@ impl Observer for Log {
                  limit of {} MiB; narrow the filters, or lower the server's log level",
                 MAX_SELECTED_BYTES >> 20
             )));
+        }
+        if self.has_endless_line {
+            let mebibytes = MAX_LINE_BYTES >> 20;
+            return Some(Exit::Endless(format!("it has logged {mebibytes} MiB without a newline")));
         }
         self.flood.problem().map(Exit::Endless)
     }
@@ -676,17 +690,31 @@ impl Observer for Log {
         self.end_line(now);
         let position = self.fatal_line(now).or(self.recent.len().checked_sub(1))?;
 
+        let output = Output {
+            lines: self.lines_from(0).collect(),
+            times: self.recent.iter().map(|(at, _)| *at).collect(),
+        };
+
         // The message of a C++ exception or a Rust panic is on the line after its banner.
-        let lines = Vec::from_iter(self.lines_from(0));
-        let mut text = lines[position].to_owned();
-        if text.starts_with(CPP_BANNER) {
-            text.extend(self.lines_from(position + 1).next());
-        } else if text.contains(" panicked at ")
-            && text.ends_with(':')
-            && let Some(message) = self.lines_from(position + 1).next()
-        {
-            return Some(quote(&format!("{text} {message}"), continuation(&lines[position + 2..])));
-        }
-        Some(quote(&text, &rest_of_error(&lines, position)))
+        let line = output.lines[position];
+        Some(match output.lines.get(position + 1) {
+            Some(message) if line.starts_with(CPP_BANNER) => {
+                output.quote(&format!("{line}{message}"), position + 1)
+            }
+            Some(message) if line.contains(" panicked at ") && line.ends_with(':') => {
+                output.quote(&format!("{line} {message}"), position + 1)
+            }
+            _ => output.quote(line, position),
+        })
     }
+}
+
+/// Splits a line into the texts of its events.
+fn pieces(line: &str) -> impl Iterator<Item = &str> {
+    let mut rest = line;
+    std::iter::from_fn(move || {
+        let piece;
+        (piece, rest) = rest.split_at(rest.floor_char_boundary(MAX_EVENT_BYTES));
+        (!piece.is_empty()).then_some(piece)
+    })
 }

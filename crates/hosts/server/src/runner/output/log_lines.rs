@@ -7,7 +7,6 @@
 use squall_system::diagnostics::format_truncated;
 use squall_system::options::MILLISECOND;
 use squall_system::{DiskError, Nanos};
-use squall_trace::{LINE_SEPARATOR, abridge};
 
 use crate::stacks::frame_function;
 use crate::template::Pattern;
@@ -52,19 +51,18 @@ const RUNTIME_ERRORS: &[&str] = &[
     "stack smashing detected",
 ];
 
-/// The phrases, in lower case, with which a fatal line reports a failed assertion, or a language's
-/// runtime gives up.
-const FAILED_CHECKS: &[&str] =
-    &["assert", "check failed", "fatal glibc error", "fatal python error", "out of memory"];
+/// The words with which a program says that it gives up, or that its storage has failed.
+const GIVING_UP_WORDS: &str = "a abort aborted aborting above after an and because can cannot cant \
+    continue database disk down due error errors exit exiting failed failure fatal further giving halt \
+    halted halting io it its log must no node not now of on previous proceed process quitting \
+    safely see server service shut shutdown shutting so stop stopped stopping storage store sync \
+    terminate terminating the this to unable unrecoverable up wal we will with without write";
 
 /// The summaries of a failed assertion whose message doesn't say which one it is.
 const BARE_ASSERTIONS: [&str; 3] = ["assert-failed", "assertion-failed", "assertion-failure"];
 
 /// The start of the line with which libstdc++ names the class of an uncaught exception.
 pub(crate) const CPP_BANNER: &str = "terminate called after throwing an instance of ";
-
-/// The line below which a Rust program lists the causes of an error.
-const CAUSES_HEADING: &str = "Caused by:";
 
 /// The words before the error in a panic of Rust's `Result::unwrap`.
 const UNWRAP_BANNER: &str = "called `Result::unwrap()` on an `Err` value: ";
@@ -148,11 +146,20 @@ pub(crate) fn is_runtime_error(line: &str) -> bool {
     RUNTIME_ERRORS.iter().any(|phrase| line.contains(phrase))
 }
 
-/// Returns whether a fatal `line` comes from an assertion or the language's runtime, and not from the
-/// program's error handling.
-pub(crate) fn is_failed_check(line: &str) -> bool {
-    let lower = line.to_lowercase();
-    FAILED_CHECKS.iter().any(|phrase| lower.contains(phrase))
+/// Returns whether a fatal `line` only announces an exit for the `cause` that was logged before it.
+///
+/// "Cannot continue" does, whereas "bad index" gives a reason of its own, which may be a bug in the
+/// error's handler. If in doubt, the line has its own reason, and the run fails.
+pub(crate) fn only_gives_up(line: &str, cause: &[String]) -> bool {
+    let text = [Some(message_of(line)), error_of(line)].into_iter().flatten();
+    let text = Vec::from_iter(text).join(" ").replace('\'', "");
+    let words = constant_words(&text);
+
+    let repeated = Vec::from_iter(cause.iter().flat_map(|line| constant_words(line)));
+    let is_known = |word: &String| {
+        repeated.contains(word) || GIVING_UP_WORDS.split(' ').any(|known| known == word)
+    };
+    !words.is_empty() && words.iter().all(is_known) && non_ascii_words(&text).is_none()
 }
 
 /// Returns the message in the banner of a Go handler's panic, which follows the client's address.
@@ -198,49 +205,13 @@ pub(crate) fn first_record(lines: &[String]) -> &[String] {
     next.map_or(lines, |offset| &lines[..least + offset])
 }
 
-/// Returns whether `line` continues a Rust program's message, as the causes of an error and the
-/// operands of `assert_eq!` do. The heading of a backtrace doesn't, and neither does the next record.
-fn is_continuation(line: &str) -> bool {
-    line.starts_with(' ') || line == CAUSES_HEADING
-}
-
-/// Returns the lines at the start of `following` that continue a Rust program's message.
-pub(crate) fn continuation<'a>(following: &'a [&'a str]) -> &'a [&'a str] {
-    &following[..following.iter().take_while(|line| is_continuation(line)).count()]
-}
-
-/// Returns the other lines of a Rust error with a list of causes, if the line at `position` is part of one.
-pub(crate) fn rest_of_error<'a>(lines: &[&'a str], position: usize) -> Vec<&'a str> {
-    let Some(start) = lines[..=position].iter().rposition(|line| !is_continuation(line)) else {
-        return Vec::new();
-    };
-    let causes = continuation(&lines[start + 1..]);
-    if causes.first() != Some(&CAUSES_HEADING) {
-        return Vec::new();
-    }
-
-    let mut rest = lines[start..=start + causes.len()].to_vec();
-    rest.remove(position - start);
-    rest
-}
-
-/// Joins the `first` line of a message and the `rest` for a violation, and shortens each if necessary.
-pub(crate) fn quote(first: &str, rest: &[&str]) -> String {
-    let first = abridge(first, MAX_QUOTED_LETTERS);
-    if rest.is_empty() {
-        return first;
-    }
-
-    let rest = Vec::from_iter(rest.iter().map(|line| line.trim())).join(LINE_SEPARATOR);
-    format!("{first}{LINE_SEPARATOR}{}", abridge(&rest, MAX_QUOTED_LETTERS))
-}
-
 /// Returns the exceptions from which Python has raised the last one of `lines`, as in `raise A from B`.
-pub(crate) fn python_causes(lines: &[String]) -> impl Iterator<Item = &String> {
+pub(crate) fn python_causes<T: AsRef<str>>(lines: &[T]) -> impl Iterator<Item = &T> {
     let pairs = lines.windows(2).rev();
-    let chain = pairs.take_while(|pair| !pair[1].starts_with("During handling of the above"));
+    let chain =
+        pairs.take_while(|pair| !pair[1].as_ref().starts_with("During handling of the above"));
     chain
-        .filter(|pair| pair[1].starts_with("The above exception was the direct cause"))
+        .filter(|pair| pair[1].as_ref().starts_with("The above exception was the direct cause"))
         .map(|pair| &pair[0])
 }
 
@@ -814,19 +785,6 @@ mod tests {
             signature(&panic, 0),
             "io-source-storage-subject-store-verb-write-source-no-such-table-meta-in-store"
         );
-    }
-
-    #[test]
-    fn error_of_rust_includes_its_causes_but_no_backtrace() {
-        let log = "INFO up\nError: no store\nCaused by:\n    0: no log\n    1: eof\n\
-                   Stack backtrace:\n   0: main\nFATAL usage\n  --help";
-        let lines = Vec::from_iter(log.lines());
-        let of = |position| quote(lines[position], &rest_of_error(&lines, position));
-
-        assert_eq!(of(1), "Error: no store | Caused by: | 0: no log | 1: eof");
-        assert_eq!(of(4), "    1: eof | Error: no store | Caused by: | 0: no log");
-        assert_eq!(of(0), "INFO up");
-        assert_eq!(of(7), "FATAL usage");
     }
 
     #[test]

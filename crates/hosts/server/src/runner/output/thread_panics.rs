@@ -15,9 +15,10 @@ use squall_system::Nanos;
 
 use super::exit::LastWords;
 use super::log_lines::{
-    EXPLANATION_WINDOW, continuation, first_record, go_message, python_function, quote, signature,
+    EXPLANATION_WINDOW, first_record, go_message, is_goroutine_heading, python_function, signature,
     top_frame,
 };
+use super::message::Output;
 
 /// The start of the banners of Java and Python.
 pub(crate) const EXCEPTION_BANNER: &str = "Exception in thread ";
@@ -56,21 +57,25 @@ pub(crate) struct PanicOutput {
     at: Nanos,
     /// The banner and the lines that have followed it.
     lines: Vec<String>,
+    /// The time at which each of the `lines` was written.
+    times: Vec<Nanos>,
 }
 
 impl PanicOutput {
     /// Adds the banner or a later line. A Go handler's panic is stored as an uncaught one would look.
-    fn push(&mut self, line: &str) {
+    fn push(&mut self, line: &str, now: Nanos) {
         if self.runtime != Runtime::Go {
             self.lines.push(line.to_owned());
         } else if let Some(message) = go_message(line) {
             self.lines.push(format!("panic: {message}"));
         } else if line.starts_with("panic(") {
             // The frames above this one belong to the function that has recovered.
-            self.lines.truncate(1);
+            let heading = self.lines.iter().position(|line| is_goroutine_heading(line));
+            self.lines.truncate(heading.unwrap_or(0) + 1);
         } else {
             self.lines.push(line.to_owned());
         }
+        self.times.resize(self.lines.len(), now);
     }
 
     /// Returns the position of the exception in Python's traceback, or else that of the banner.
@@ -85,9 +90,12 @@ impl PanicOutput {
 
     /// Returns the panic as a violation quotes it.
     pub(crate) fn detail(&self) -> String {
-        let below_message = Vec::from_iter(self.lines.iter().skip(2).map(String::as_str));
-        let rest = if self.runtime == Runtime::Rust { continuation(&below_message) } else { &[] };
-        quote(&self.headline(), rest)
+        let headline_end = match self.runtime {
+            Runtime::Go => 0,
+            _ => self.fatal_line().max(1).min(self.lines.len() - 1),
+        };
+        let lines = self.lines.iter().map(String::as_str).collect();
+        Output { lines, times: self.times.clone() }.quote(&self.headline(), headline_end)
     }
 
     /// Returns the banner, with the first line of the message and the place.
@@ -141,10 +149,15 @@ impl ThreadPanics {
     /// Takes note of a line of the server's output.
     pub(crate) fn observe(&mut self, line: &str, now: Nanos) {
         if let Some(runtime) = Runtime::of_banner(line) {
-            self.0.push_back(PanicOutput { runtime, at: now, lines: Vec::new() });
+            self.0.push_back(PanicOutput {
+                runtime,
+                at: now,
+                lines: Vec::new(),
+                times: Vec::new(),
+            });
         }
         if let Some(latest) = self.0.back_mut() {
-            latest.push(line);
+            latest.push(line, now);
         }
     }
 
