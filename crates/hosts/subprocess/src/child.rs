@@ -22,8 +22,8 @@ pub const PROTOCOL_LOG_TARGET: &str = "protocol";
 /// The maximum length of a response, in bytes.
 const MAX_LINE_BYTES: usize = 64 << 20;
 
-/// The maximum number of bytes of stderr output to keep per request. Only the end is kept.
-const MAX_STDERR_BYTES: usize = 256 << 10;
+/// The maximum output on stderr during one request, in bytes. Any part of it may explain a crash.
+const MAX_STDERR_BYTES: usize = 64 << 20;
 
 /// How often, in milliseconds, to check whether an unresponsive process has exited. Waiting for EOF
 /// isn't enough, because its child processes may keep its stdout open.
@@ -82,6 +82,8 @@ pub(crate) enum ExchangeError {
     Exited,
     #[error("the process wrote a line of more than {} MiB", MAX_LINE_BYTES >> 20)]
     LongLine,
+    #[error("the process wrote more than {} MiB to stderr during one request", MAX_STDERR_BYTES >> 20)]
+    LongLog,
     #[error("the process wrote more than one line in response to one request")]
     SurplusLine,
     #[error("{}", .0.message)]
@@ -108,7 +110,7 @@ pub(crate) struct ChildProcess {
     /// Buffered output from stdout. The first `consumed` bytes belong to the previous response.
     output: Vec<u8>,
     consumed: usize,
-    /// The tail of the process's stderr output during the current request.
+    /// The process's stderr output during the current request.
     log: Vec<u8>,
     buffer: Box<[u8]>,
     /// Whether the process stays busy between requests. If so, Squall doesn't wait for it to become
@@ -203,6 +205,9 @@ impl ChildProcess {
             if self.output.len() > MAX_LINE_BYTES {
                 return Err(ExchangeError::LongLine);
             }
+            if self.log.len() > MAX_STDERR_BYTES {
+                return Err(ExchangeError::LongLog);
+            }
             match meter.check(self.timeout) {
                 Progress::Possible => {}
                 Progress::Hung => return Err(ExchangeError::Timeout(self.timeout)),
@@ -255,7 +260,6 @@ impl ChildProcess {
         }
         if stderr {
             read_once(&mut self.stderr, &mut self.buffer, &mut self.log)?;
-            self.log.drain(..self.log.len().saturating_sub(MAX_STDERR_BYTES));
         }
         Ok(stdout || stderr || stdin)
     }
@@ -275,6 +279,10 @@ impl ChildProcess {
         // crash.
         let mut status: Option<ExitStatus> = None;
         while Instant::now() < deadline {
+            if self.log.len() > MAX_STDERR_BYTES {
+                return ExchangeError::LongLog;
+            }
+
             let had_exited = status.is_some();
             status = self.process.child.try_wait().ok().flatten();
             if !self.pump(false, 0).unwrap_or(false) {
@@ -385,7 +393,7 @@ mod tests {
     fn silence_times_out() {
         for (script, request_bytes) in [
             ("printf half; read a; read b", 0),
-            ("exec yes 3>&1 >&2", 0),
+            ("while :; do echo busy >&2; done", 0),
             // The process doesn't read a request that is larger than the pipe.
             ("echo early; exec tail -f /dev/null", 1 << 20),
         ] {
@@ -409,6 +417,20 @@ mod tests {
     #[test]
     fn endless_line_is_cut_off() {
         assert!(matches!(exchange("exec cat /dev/zero", 0, PATIENT), Err(ExchangeError::LongLine)));
+    }
+
+    #[test]
+    fn endless_log_is_cut_off() {
+        let result = exchange("exec yes 3>&1 >&2", 0, PATIENT);
+        assert!(matches!(result, Err(ExchangeError::LongLog)), "{result:?}");
+    }
+
+    #[test]
+    fn panic_is_found_above_a_long_dump() {
+        let script =
+            "{ echo panic: no log; echo goroutine 1; yes frame | head -c 1M; } >&2; exit 2";
+        let message = exchange(script, 0, PATIENT).unwrap_err().to_string();
+        assert!(message.ends_with(": panic: no log"), "{message}");
     }
 
     #[test]

@@ -3,7 +3,7 @@
 use std::process::ExitStatus;
 
 use squall_system::diagnostics::format_truncated;
-use squall_trace::{Wording, abridge};
+use squall_trace::{LINE_SEPARATOR, Wording, abridge};
 
 const MAX_PLACE_BYTES: usize = 1024;
 const MAX_MESSAGE_LETTERS: usize = 1024;
@@ -18,26 +18,30 @@ pub(crate) struct Crash {
 
 impl Crash {
     /// Extracts the cause of a crash from a process's exit status and stderr. Recognizes Go and
-    /// Rust panics and Python exceptions. For other programs, the message is the last line of
-    /// stderr.
+    /// Rust panics, and the exceptions of Python, Java and JavaScript. For other programs, the message
+    /// is the last line of stderr.
     pub(crate) fn new(status: ExitStatus, stderr: &str) -> Crash {
         let lines: Vec<&str> = stderr.lines().filter(|line| !line.trim().is_empty()).collect();
         let found = go_panic(&lines).or_else(|| rust_panic(&lines));
-        let (place, message) =
-            found.unwrap_or_else(|| (python_frame(&lines), lines.last().copied()));
+        let found = found.or_else(|| python_exception(&lines)).or_else(|| java_exception(&lines));
+        let last_line = || (String::new(), Vec::from_iter(lines.last().copied()));
+        let (place, quoted) = found.unwrap_or_else(last_line);
 
-        let message = match message {
-            Some(message) => format!("the process ended with {status}: {}", stable(message)),
-            None => format!("the process ended with {status}"),
-        };
+        let mut message = format!("the process ended with {status}");
+        if !quoted.is_empty() {
+            message += &format!(": {}", stable(&quoted.join(LINE_SEPARATOR)));
+        }
         let place = format_truncated(short_path(&place), MAX_PLACE_BYTES);
         Crash { place, message: abridge(&message, MAX_MESSAGE_LETTERS) }
     }
 }
 
+/// The source location of a crash, and all the lines of its message.
+type Found<'a> = (String, Vec<&'a str>);
+
 /// Parses a Go panic into its source location and message, or returns `None` if there is none. The
 /// location is the first stack frame outside the Go runtime and logging code.
-fn go_panic<'a>(lines: &[&'a str]) -> Option<(String, Option<&'a str>)> {
+fn go_panic<'a>(lines: &[&'a str]) -> Option<Found<'a>> {
     let is_start = |line: &&str| line.starts_with("panic: ") || line.starts_with("fatal error: ");
     let start = lines.iter().position(is_start)?;
 
@@ -48,24 +52,49 @@ fn go_panic<'a>(lines: &[&'a str]) -> Option<(String, Option<&'a str>)> {
         ["runtime/", "log/log.go", "/logger.go"].iter().any(|part| frame.contains(part))
     };
     let place = frames.find(|frame| !is_helper(frame)).unwrap_or_default();
-    Some((place.to_owned(), Some(lines[start])))
+    Some((place.to_owned(), until(&lines[start..], &["goroutine ", "[signal ", "runtime stack:"])))
 }
 
-fn rust_panic<'a>(lines: &[&'a str]) -> Option<(String, Option<&'a str>)> {
+fn rust_panic<'a>(lines: &[&'a str]) -> Option<Found<'a>> {
     lines.iter().enumerate().find_map(|(index, line)| {
         let (_, location) = line.strip_suffix(':')?.split_once(" panicked at ")?;
         let (place, _column) = location.rsplit_once(':')?;
-        Some((place.to_owned(), lines.get(index + 1).copied()))
+        Some((place.to_owned(), until(&lines[index + 1..], &["note: ", "stack backtrace:"])))
     })
 }
 
-/// Returns the innermost frame of a Python traceback.
-fn python_frame(lines: &[&str]) -> String {
-    let frame = lines.iter().rev().find_map(|line| {
+/// Returns the `lines` before the first that has one of these `starts`.
+fn until<'a>(lines: &[&'a str], starts: &[&str]) -> Vec<&'a str> {
+    let is_end = |line: &&str| starts.iter().any(|start| line.starts_with(start));
+    lines.iter().copied().take_while(|line| !is_end(line)).collect()
+}
+
+/// Parses a Python traceback into its innermost frame and the exception below it, followed by the
+/// exceptions from which that was raised.
+fn python_exception<'a>(lines: &[&'a str]) -> Option<Found<'a>> {
+    let (frame, place) = lines.iter().enumerate().rev().find_map(|(index, line)| {
         let (file, rest) = line.strip_prefix("  File \"")?.split_once("\", line ")?;
-        Some(format!("{}:{}", file.rsplit('/').next()?, rest.split(',').next()?))
-    });
-    frame.unwrap_or_default()
+        Some((index, format!("{}:{}", file.rsplit('/').next()?, rest.split(',').next()?)))
+    })?;
+
+    let exception = lines[frame..].iter().skip_while(|line| line.starts_with(' '));
+    let causes = lines.windows(2).filter(|pair| pair[1].starts_with("The above exception"));
+    Some((place, exception.copied().chain(causes.map(|pair| pair[0])).collect()))
+}
+
+/// Parses the last exception of Java or JavaScript into its message and causes, without the stacks.
+fn java_exception<'a>(lines: &[&'a str]) -> Option<Found<'a>> {
+    let is_indented = |line: &str| line.starts_with([' ', '\t']);
+    let is_frame = |line: &&str| is_indented(line) && line.trim_start().starts_with("at ");
+    let is_start = |line: &&str| {
+        let first_word = line.split([' ', ':']).next().unwrap_or_default();
+        first_word.ends_with("Exception") || first_word.ends_with("Error")
+    };
+
+    let end = lines.iter().rposition(is_frame)?;
+    let start = lines[..end].iter().rposition(is_start)?;
+    let message = lines[start..].iter().copied().filter(|line| !is_indented(line));
+    Some((String::new(), message.collect()))
 }
 
 /// Returns the last two components of a path, which don't depend on the build directory.
@@ -114,6 +143,33 @@ mod tests {
             let message = format!("the process ended with exit status: 2{suffix}");
             let crash = Crash::new(ExitStatus::from_raw(2 << 8), stderr);
             assert_eq!(crash, Crash { place: place.to_owned(), message });
+        }
+    }
+
+    #[test]
+    fn message_has_all_of_its_lines() {
+        let frame = "  File \"x.py\", line 9, in f";
+        let java = "\tat kv.A.b(A.java:7)";
+        for (stderr, expected) in [
+            ("panic: a\n\tb\n\ngoroutine 1 [running]:", "panic: a | b"),
+            ("thread 'main' panicked at src/a.rs:1:2:\na\nb\nnote: more", "a | b"),
+            (
+                &format!("{frame}\nKeyError: a\nThe above exception was\n{frame}\nGap: b\nc"),
+                "Gap: b | c | KeyError: a",
+            ),
+            (
+                &format!(
+                    "Exception in thread \"a\" Gap\n{java}\nCaused by: b\n{java}\n\t... 1 more"
+                ),
+                "Exception in thread \"a\" Gap | Caused by: b",
+            ),
+            (
+                "kv.js:7\nTypeError: a\n    at put (kv.js:7:1)\n\nNode.js v26",
+                "TypeError: a | Node.js v26",
+            ),
+        ] {
+            let message = Crash::new(ExitStatus::from_raw(2 << 8), stderr).message;
+            assert_eq!(message, format!("the process ended with exit status: 2: {expected}"));
         }
     }
 
