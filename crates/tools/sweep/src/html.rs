@@ -1,7 +1,7 @@
 //! Renders a sweep summary as a standalone HTML page.
 //!
-//! The page leads with the new and the known failures, followed by charts. It has no scripts, so
-//! the charts consist of plain elements.
+//! The page leads with the new and the known failures, followed by charts. The charts are plain
+//! elements, and the only script adds the Copy buttons.
 
 use std::collections::BTreeMap;
 
@@ -16,8 +16,10 @@ use crate::summary::{FailureGroup, MessageGroup, SweepSummary};
 use crate::tables::{self, CoverageRow, format_percent, ratio_as_ppm};
 use crate::text::{ENTRY_HINT, SYMPTOM_HINT};
 
-/// The start of the page. Its content security policy forbids scripts and external resources.
+/// The start of the page. Its content security policy forbids external resources, and any script but
+/// that of [`PAGE_FOOTER`], whose SHA-256 it has.
 const PAGE_HEADER: &str = include_str!("html/before.html");
+const PAGE_FOOTER: &str = include_str!("html/after.html");
 
 /// The number of new failures whose details are expanded initially.
 const MAX_EXPANDED: usize = 3;
@@ -48,14 +50,15 @@ pub fn render_html(summary: &SweepSummary) -> String {
     page += &format!("<div class=\"columns\">{}{}</div>\n", verdicts(summary), recoveries(summary));
     page += &coverage(summary);
     page += &statistics(summary);
-    page + "</main>\n"
+    page + "</main>\n" + PAGE_FOOTER
 }
 
 /// Renders the sweep's caveats in full.
 fn notes(summary: &SweepSummary) -> String {
     let caveats = caveats::with_exemptions(summary, true).into_iter();
-    let paragraphs = caveats.map(|caveat| format!("<p>{}</p>\n", escape(&caveat.full())));
-    section("Notes", "", &paragraphs.collect::<String>())
+    let items =
+        String::from_iter(caveats.map(|caveat| format!("<li>{}\n", escape(&caveat.full()))));
+    if items.is_empty() { items } else { section("Notes", "", &format!("<ul>{items}</ul>")) }
 }
 
 /// Renders the problems other than failed runs, which have a section of their own.
@@ -240,7 +243,7 @@ fn triage(summary: &SweepSummary, group: &FailureGroup) -> String {
         html += &note(SYMPTOM_HINT);
     } else if group.status == Status::New {
         html += &format!(
-            "{}<pre>{}</pre>",
+            "{}<pre><code>{}</code></pre>",
             note(ENTRY_HINT),
             escape(&group.entries(summary).join("\n"))
         );

@@ -46,6 +46,7 @@ mod problems;
 pub mod record;
 pub mod record_set;
 pub mod recovery;
+mod remaining;
 mod run_record;
 pub mod shard;
 pub mod summary;

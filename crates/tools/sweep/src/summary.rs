@@ -222,6 +222,9 @@ pub struct FailureGroup {
     /// identity, and therefore doesn't match it.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub replacements: Vec<String>,
+    /// The sentences that say which failures of these runs would remain if this one were known.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub remaining: Vec<String>,
     /// The events that led to the violation, one per line, if it is the run's first.
     pub explanation: Vec<String>,
     /// The command line that repeats the run.

@@ -17,13 +17,18 @@ use squall_scenario::KnownFailure;
 use squall_trace::text::shell_quote;
 use squall_trace::{CheckCategory, Circumstance, Signature, Status, Wording};
 
+use crate::format::wrap_text;
 use crate::manifest::{ManifestScenario, SweepManifest};
+use crate::remaining::Remaining;
 use crate::run_record::{RunId, RunRecord, ViolationRecord};
 use crate::summary::{FailureGroup, MAX_EXAMPLE_RUNS, MessageGroup, SweepSummary, groups_to_trace};
 use crate::text::{advise_longer_deadline, format_explain_command, format_reproduce_command};
 
 /// The most characters in the suggested name of an entry.
 const MAX_NAME_CHARS: usize = 44;
+
+/// The column at which the text of a comment on an entry begins in a terminal.
+const COMMENT_COLUMN: usize = 6;
 
 /// The first violation of one run that has a certain label, status and wording.
 struct Occurrence<'a> {
@@ -111,6 +116,7 @@ struct Tally {
     earlier: BTreeSet<String>,
     /// The runs, by the part of their message that tells them apart.
     messages: BTreeMap<String, MessageGroup>,
+    remaining: Remaining,
 }
 
 impl Tally {
@@ -120,12 +126,16 @@ impl Tally {
             best_traced: None,
             earlier: first.earlier.clone(),
             messages: BTreeMap::new(),
+            remaining: Remaining::default(),
         }
     }
 
     fn add(&mut self, run: &RunRecord, occurrence: &Occurrence<'_>, has_trace: bool) {
         let Occurrence { violation, position, earlier } = occurrence;
         self.earlier.retain(|label| earlier.contains(label));
+        if violation.status == Status::New && !violation.sig.is_symptom() {
+            self.remaining.add(run, violation);
+        }
 
         let example = || Example { run: run.clone(), position: *position };
         let is_improved = |best: &Example| best.is_worse_than(run, *position);
@@ -252,6 +262,7 @@ fn group(manifest: &SweepManifest, tally: &Tally, example: &Example) -> FailureG
         explanation: violation.explanation.clone(),
         longer_deadline,
         replacements: Vec::new(),
+        remaining: tally.remaining.describe(),
         reproduce,
         earliest,
         trace: None,
@@ -322,7 +333,7 @@ impl FailureGroup {
     }
 
     /// Returns the lines of the entries for the list of known failures that match only this group's
-    /// failures. There are none for a symptom.
+    /// failures. There are none for a symptom. A comment says which failures will remain.
     pub(crate) fn entries(&self, summary: &SweepSummary) -> Vec<String> {
         let name = self.unused_name(summary);
         let mut lines = Vec::new();
@@ -330,6 +341,11 @@ impl FailureGroup {
             let name =
                 if number == 1 { name.clone() } else { format!("{name}-{}-{number}", run.seed) };
             lines.extend(entry(&name, run, &self.sig, &self.circumstances, message));
+        }
+
+        for sentence in &self.remaining {
+            let wrapped = wrap_text(sentence, COMMENT_COLUMN, COMMENT_COLUMN);
+            lines.extend(wrapped.lines().map(|line| format!("# {}", line.trim_start())));
         }
         lines
     }

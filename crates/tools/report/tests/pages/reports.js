@@ -43,6 +43,9 @@ export function testEveryReport() {
     const links = await withTab(join(sweep(IS_SAMPLE ? '14..15' : '0..40'), 'report.html'), async (tab) => {
       await tab.$$eval('summary', (all) => all.forEach((summary) => summary.click()));
       assert.match(await textOf(tab, 'h1'), /FAIL/);
+      await tab.$$eval('details', (all) => all.forEach((details) => details.setAttribute('open', '')));
+      await tab.click('.failure button');
+      await tab.waitForFunction(() => document.querySelector('.failure button').textContent !== 'Copy');
       return tab.$$eval('a', (all) => all.map(({ href }) => href));
     });
     assert.ok(links.length > 0);

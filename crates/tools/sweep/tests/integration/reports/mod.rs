@@ -113,7 +113,8 @@ fn html_report_links_failures_and_escapes_scripts() {
     let ours = page.matches("<a href=\"traces/lease-read-2417739004.html\">").count();
     assert_eq!(page.matches("<a ").count(), ours, "{page}");
     assert!(page.contains("<body class=\"fail\">"));
-    assert!(!page.contains("<script") && page.contains("&lt;script&gt;alert(2)"), "{page}");
+    assert_eq!(page.matches("<script").count(), 1, "only the page's own script");
+    assert!(page.contains("&lt;script&gt;alert(2)"), "{page}");
 }
 
 #[test]
