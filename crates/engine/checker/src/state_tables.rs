@@ -225,7 +225,8 @@ fn blame(difference: &Difference<&Report>, index: u64, earlier: &str) -> Vec<Vio
             .with_location(&difference.name)
             .with_events(&[(0, holders[0].state.seq), (0, witness.state.seq)]);
         let nodes = suspects.iter().collect();
-        violations.push(Violation { nodes, at, indexes: vec![index], ..violation });
+        let happened = Some(squall_trace::Moment { seq: holders[0].state.seq, at: holders[0].at });
+        violations.push(Violation { nodes, at, happened, indexes: vec![index], ..violation });
     }
     violations
 }

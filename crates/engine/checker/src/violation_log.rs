@@ -6,7 +6,7 @@
 use squall_history::OpId;
 use squall_system::{Nanos, NodeId, RaftEvent, RaftEventKind, RaftEventKinds};
 use squall_trace::violation::ViolationKind;
-use squall_trace::{CheckId, Event, Inconclusive, InconclusiveCause, Violation};
+use squall_trace::{CheckId, Event, Inconclusive, InconclusiveCause, Moment, Violation};
 
 /// The memory that the violations of one run may take, in bytes.
 const MAX_BYTES: usize = 256 << 20;
@@ -156,6 +156,15 @@ impl ViolationLog {
         }
     }
 
+    /// Records that the violations of `kind` which the current event has revealed happened earlier.
+    pub(crate) fn backdate(&mut self, kind: impl Invariant, happened: Moment) {
+        for violation in &mut self.found.kept[self.annotated..] {
+            if violation.is(kind) {
+                violation.happened.get_or_insert(happened);
+            }
+        }
+    }
+
     /// Copies the time and log index of `event` to every violation that was added since the
     /// previous call.
     #[inline]
@@ -169,6 +178,9 @@ impl ViolationLog {
     fn annotate_new(&mut self, event: &Event) {
         for violation in &mut self.found.kept[self.annotated..] {
             violation.at = event.at;
+            if violation.core.contains(&event.seq) {
+                violation.happened.get_or_insert(Moment { seq: event.seq, at: event.at });
+            }
             violation.indexes.extend(event.kind.subject().index.filter(|index| *index > 0));
         }
         self.annotated = self.found.kept.len();

@@ -768,6 +768,12 @@ struct ViolationWire {
     deadline: Option<u64>,
     /// The virtual time at which the violation became certain, in nanoseconds.
     at: u64,
+    /// The `seq` of the event at which the violation happened. A stall has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    event: Option<u64>,
+    /// The virtual time of that event, in nanoseconds.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    event_t: Option<u64>,
     /// The operations involved.
     ops: Vec<OpText>,
     /// The nodes involved.
@@ -789,6 +795,8 @@ impl ViolationWire {
             msg: found.message.clone(),
             deadline: found.deadline,
             at: found.at,
+            event: found.happened.map(|moment| moment.seq),
+            event_t: found.happened.map(|moment| moment.at),
             ops: map(&found.ops, |op| OpText(*op)),
             nodes: map(&found.nodes, |node| NodeText(*node)),
             indexes: found.indexes.clone(),
@@ -811,6 +819,7 @@ impl ViolationWire {
             message: self.msg,
             deadline: self.deadline,
             at: self.at,
+            happened: self.event.zip(self.event_t).map(|(seq, at)| crate::Moment { seq, at }),
             ops: map(self.ops, |op| op.0),
             nodes: map(self.nodes, |node| node.0),
             indexes: self.indexes,

@@ -12,6 +12,7 @@ use squall_system::{
     Nanos, NodeId, Op, Output, RaftEvent, RaftTerm, ReadPath, Role,
 };
 
+use crate::Moment;
 use crate::codec::action_name;
 use crate::event::{CrashKind, DiskContents, DropReason, Event, EventKind, Phase};
 use crate::fault::{FaultDetail, FaultKind, FaultParameter};
@@ -284,7 +285,12 @@ pub fn describe_event(kind: &EventKind) -> String {
             format!("{nodes} are left idle for {}", format_duration(*duration))
         }
         EventKind::DiskContents { found, .. } => disk_contents(found),
-        EventKind::Violation { found } => format!("{}: {}", found.label(), found.message),
+        EventKind::Violation { found } => match found.happened {
+            Some(Moment { at, .. }) => {
+                format!("{} at {}: {}", found.label(), format_time(at), found.message)
+            }
+            None => format!("{}: {}", found.label(), found.message),
+        },
     }
 }
 

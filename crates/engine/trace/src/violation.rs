@@ -157,6 +157,25 @@ impl fmt::Display for Subject {
     }
 }
 
+/// The place of an event in a run.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Moment {
+    /// The event's sequence number.
+    pub seq: u64,
+    /// The event's virtual time, in nanoseconds.
+    pub at: Nanos,
+}
+
+impl Moment {
+    /// Returns the return of an operation, or its invocation if its outcome is unknown.
+    fn of(operation: &Operation) -> Moment {
+        match operation.returned_seq {
+            u64::MAX => Moment { seq: operation.invoked_seq, at: operation.invoked_at },
+            seq => Moment { seq, at: operation.returned_at },
+        }
+    }
+}
+
 /// A broken property, as a check reports it: a signature, a [subject](Self::subject), the events
 /// that prove it, and a status.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -176,6 +195,9 @@ pub struct Violation {
     pub deadline: Option<Nanos>,
     /// The virtual time of the last event that proves the violation, in nanoseconds.
     pub at: Nanos,
+    /// The event at which the violation happened, which may precede the last one that proves it. A stall
+    /// has none, because it happens when its deadline passes. Neither has a violation in an older trace.
+    pub happened: Option<Moment>,
     /// The client operations involved. In a linearizability violation, the last one is at fault.
     pub ops: Vec<OpId>,
     /// The nodes involved.
@@ -197,6 +219,7 @@ impl Violation {
             message: message.into(),
             deadline: None,
             at: 0,
+            happened: None,
             ops: Vec::new(),
             nodes: Vec::new(),
             indexes: Vec::new(),
@@ -223,13 +246,15 @@ impl Violation {
     }
 
     /// Adds operations as evidence, including their invocations, returns and log indexes. Advances
-    /// [`at`](Self::at) to their latest return, and makes their key the subject.
+    /// [`at`](Self::at) to their latest return, and makes their key the subject. The last operation is
+    /// the one at fault.
     #[must_use]
     pub fn with_operations(mut self, operations: &[&Operation]) -> Violation {
         self.ops.extend(operations.iter().map(|operation| operation.id));
         for operation in operations {
             self.key = Some(operation.op.key().escape_ascii().to_string());
             self.at = self.at.max(operation.returned_at);
+            self.happened = Some(Moment::of(operation));
             if let Outcome::Ok { index: index @ 1.., .. } = operation.outcome {
                 self.indexes.push(index);
             }

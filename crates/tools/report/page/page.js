@@ -365,13 +365,16 @@ class Page {
 
 /**
  * Returns the position of the event at which a violation happened, which may be long before its report.
- * That is its last piece of evidence, if any has its time. A stall has none, so it happens with its own report.
+ * Without an `event`, that is the last evidence that has its time. A stall has none, so it happens with its own report.
  * @param {ReturnType<typeof readRun>} run
- * @param {{ at: number, core: number[], msg: string }} violation
+ * @param {{ at: number, core: number[], msg: string, event?: number | null }} violation
  * @param {string} [deviant] The node at fault. Its evidence is preferred, as is that of a disk that can't be read.
  * @returns {number}
  */
-function momentOfViolation(run, { at, core, msg }, deviant) {
+function momentOfViolation(run, { at, core, msg, event }, deviant) {
+  const own = posOfSeq(run, event ?? -1);
+  if (own >= 0) return own;
+
   const evidence = core.map((seq) => posOfSeq(run, seq)).filter((pos) => run.time[pos] === at);
   const isAtFault = ({ node, refused }) => refused || (deviant && node === deviant);
   const decisive = evidence.findLast((pos) => isAtFault(run.events[pos])) ?? evidence.at(-1);

@@ -68,7 +68,7 @@ function renderOtherViolations(page) {
     // If the time of a violation is unknown, it is 0.
     const at = report.at || report.t;
     const moment = events[momentOfViolation(page.run, { ...report, at })] ?? report;
-    return { seq: moment.seq, t: at, who: `${report.sig}:`, text: report.msg };
+    return { seq: moment.seq, t: report.event_t ?? at, who: `${report.sig}:`, text: report.msg };
   });
   section.append(eventList(page, rows));
   button.addEventListener('click', () => {
@@ -168,7 +168,7 @@ function lossyStops(page) {
  * only a record has a time.
  */
 function factRow({ kind, node, seq, t, text, evidence }) {
-  if (['State', 'Stack', 'Logged'].includes(kind)) return { who: node, t: t ?? undefined, text };
+  if (['State', 'StateAtReply', 'Stack', 'Logged'].includes(kind)) return { who: node, t: t ?? undefined, text };
   return { ...evidence.find((event) => event.seq === seq), text };
 }
 

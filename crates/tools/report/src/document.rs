@@ -34,7 +34,14 @@ const LOG_WINDOW: u64 = 16;
 pub(crate) fn build_document(input: &ReportInput) -> String {
     let moment = failure_time(input);
     let last = input.events.partition_point(|event| event.at <= moment).saturating_sub(1);
-    let elided = elide_events(&input.events, last, MAX_REPORT_EVENTS, &input.commands.inspect);
+    let mut elided = elide_events(&input.events, last, MAX_REPORT_EVENTS, &input.commands.inspect);
+
+    // The page links to the event of each violation, however far that is from the first one.
+    for happened in input.violations.iter().filter_map(|found| found.happened) {
+        if let Ok(position) = input.events.binary_search_by_key(&happened.seq, |event| event.seq) {
+            elided.keep[position] = true;
+        }
+    }
 
     let mut lines = String::new();
     let mut texts = String::new();
@@ -160,7 +167,8 @@ fn report_metadata(input: &ReportInput, moment: Nanos) -> Value {
             "nodes": found.nodes.iter().map(|id| format!("n{id}")).collect::<Vec<_>>(),
             "core": found.core,
             "index": focus_index(found),
-            "at": moment,
+            "at": found.happened.map_or(moment, |happened| happened.at),
+            "event": found.happened.map(|happened| happened.seq),
         })
     });
 

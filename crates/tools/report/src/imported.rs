@@ -133,6 +133,10 @@ pub(crate) fn history_to_events(
     if let Some(violation) = violation {
         let evidence = (0..).zip(&events).filter(|(_, event)| violation.core.contains(&event.seq));
         violation.core = evidence.map(|(seq, _)| seq).collect();
+        violation.happened = violation.happened.and_then(|moment| {
+            let (seq, event) = (0..).zip(&events).find(|(_, event)| event.seq == moment.seq)?;
+            Some(squall_trace::Moment { seq, at: event.at })
+        });
         violation.at = violation.core.last().map_or(0, |seq| events[*seq as usize].at);
     }
     (0..).zip(&mut events).for_each(|(seq, event)| event.seq = seq);

@@ -122,7 +122,10 @@ impl Timeline<'_> {
                 self.span("b", "fault", fault.to_string(), event)
             }
             EventKind::FaultEnd { fault, .. } => self.span("e", "fault", fault.to_string(), event),
-            EventKind::Violation { .. } => self.instant(at, GLOBAL_TRACK, &event.kind),
+            EventKind::Violation { found } => {
+                let happened_at = found.happened.map_or(at, |moment| moment.at);
+                self.instant(happened_at, GLOBAL_TRACK, &event.kind)
+            }
             _ => Ok(()),
         }
     }

@@ -95,6 +95,9 @@ pub struct ViolationRecord {
     pub deadline: Option<u64>,
     /// The simulated time in nanoseconds, unless the violation is about the run as a whole.
     pub t: Option<u64>,
+    /// The sequence number of the event at which the violation happened. A stall has none.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub event: Option<u64>,
     /// The client operations involved, such as `c2.5`.
     pub ops: Vec<String>,
     /// The nodes involved, such as `n1`.
@@ -203,6 +206,7 @@ impl From<&Violation> for ViolationRecord {
             message: violation.message.clone(),
             deadline: violation.deadline,
             t: (violation.at > 0).then_some(violation.at),
+            event: violation.happened.map(|moment| moment.seq),
             ops: violation.ops.iter().map(ToString::to_string).collect(),
             nodes: violation.nodes.iter().map(|node| format!("n{node}")).collect(),
             core: violation.core.clone(),

@@ -19,7 +19,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{ClientId, Key, NodeId, NodeSet, Op, Output, RaftTerm};
-use squall_trace::{DiskContents, Violation};
+use squall_trace::{DiskContents, Moment, Violation};
 
 use crate::committed::{Committed, CommittedEntry};
 use crate::configuration::voter_list;
@@ -96,7 +96,7 @@ const MAX_LISTED_OPS: usize = 8;
 /// power failure.
 #[derive(Debug, Default)]
 pub(crate) struct Durability {
-    disks: BTreeMap<NodeId, (u64, DiskContents)>,
+    disks: BTreeMap<NodeId, (Moment, DiskContents)>,
     /// The nodes whose disk a fault has damaged, each with the last index that it had persisted.
     damaged: BTreeMap<NodeId, u64>,
     /// The sequence number at which the cluster converged after the fault phase, before the final
@@ -131,13 +131,13 @@ impl Durability {
     /// last index that the node had persisted.
     pub(crate) fn observe(
         &mut self,
-        seq: u64,
+        moment: Moment,
         node: NodeId,
         found: &DiskContents,
         damaged_log: Option<u64>,
     ) {
         self.damaged.extend(damaged_log.map(|last_index| (node, last_index)));
-        self.disks.insert(node, (seq, found.clone()));
+        self.disks.insert(node, (moment, found.clone()));
     }
 
     /// Records the sequence number of the event at which the cluster converged after the fault
@@ -182,7 +182,10 @@ impl Durability {
         lost.sort_by_key(|((kind, _), (operations, _))| (*kind, operations[0].invoked_seq));
         for ((kind, _), (operations, message)) in lost {
             if violations.is_enabled(kind) {
-                violations.add(self.violation(kind, &operations, &message));
+                let mut violation = self.violation(kind, &operations, &message);
+                let disk = self.disk_at_fault(kind, operations[0], roster, committed, states);
+                violation.happened = disk.or(violation.happened);
+                violations.add(violation);
             }
         }
     }
@@ -271,6 +274,26 @@ impl Durability {
         Some((Kind::AckedWriteLost, format!("{message} ({configuration})")))
     }
 
+    /// Returns the reading of the first voter's disk that shows the violation of `kind` for `write`.
+    fn disk_at_fault(
+        &self,
+        kind: Kind,
+        write: &Operation,
+        roster: &Roster,
+        committed: &Committed,
+        states: &StateDigests,
+    ) -> Option<Moment> {
+        let entry = committed.at(acknowledged_at(write)?)?;
+        let node = roster.configuration().all_voters().iter().find(|&node| match kind {
+            Kind::Unreadable => self.failed_recovery(node),
+            Kind::AckedWriteLost => {
+                self.disks.contains_key(&node) && !self.holds(node, entry, states)
+            }
+            Kind::AckedNotCommitted | Kind::RowLost | Kind::RowReturned => false,
+        })?;
+        self.disks.get(&node).map(|(moment, _)| *moment)
+    }
+
     fn failed_recovery(&self, node: NodeId) -> bool {
         self.disks.get(&node).is_some_and(|(_, found)| found.refused.is_some())
     }
@@ -302,7 +325,7 @@ impl Durability {
         let name = first.op.name();
         let message = format!("op {} ({name}) was acknowledged at {message}{more}", first.id);
 
-        let disks: Vec<_> = self.disks.iter().map(|(node, (seq, _))| (*node, *seq)).collect();
+        let disks: Vec<_> = self.disks.iter().map(|(node, (read, _))| (*node, read.seq)).collect();
         let found = Violation::new(kind, message).with_operations(&[first]).with_events(&disks);
         let ops = operations.iter().take(MAX_LISTED_OPS).map(|operation| operation.id);
         Violation { ops: ops.collect(), ..found }

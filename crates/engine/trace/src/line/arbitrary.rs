@@ -27,9 +27,10 @@ use crate::signature::Circumstance;
 use crate::signature::Signature;
 use crate::subject::MessageId;
 use crate::verdict::InconclusiveCause;
-use crate::violation::{Status, Violation};
+use crate::violation::{Moment, Status, Violation};
 
 any_fields!(OpId { client, number });
+any_fields!(Moment { seq, at });
 any_fields!(Violation {
     signature,
     circumstances,
@@ -38,6 +39,7 @@ any_fields!(Violation {
     message,
     deadline,
     at,
+    happened,
     ops,
     nodes,
     indexes,

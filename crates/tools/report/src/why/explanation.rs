@@ -264,7 +264,10 @@ impl Explanation {
                 "kind": fact.claim.name(),
                 "node": fact.node.map(|node| format!("n{node}")),
                 "seq": fact.step,
-                "t": if let Claim::Logged { at, .. } = fact.claim { Some(at.0) } else { None },
+                "t": match fact.claim {
+                    Claim::Logged { at, .. } | Claim::StateAtReply { at, .. } => Some(at.0),
+                    _ => None,
+                },
                 "text": self.row(fact).map_or_else(|| fact.to_string(), |row| row.text),
                 "evidence": fact.evidence.iter().filter_map(event).collect::<Vec<_>>(),
             })
@@ -356,9 +359,15 @@ impl Explanation {
             _ if fact.is_event() => self
                 .event_row(fact.step)
                 .map(|row| Row { text: format!("{} ({})", row.text, fact.claim), ..row }),
-            Claim::State { .. } | Claim::Stack { .. } | Claim::Logged { .. } => {
+            Claim::State { .. }
+            | Claim::StateAtReply { .. }
+            | Claim::Stack { .. }
+            | Claim::Logged { .. } => {
                 let (time, text) = match &fact.claim {
                     Claim::Logged { at, text } => (at.to_string(), describe_log_line(text)),
+                    Claim::StateAtReply { at, state } => {
+                        (at.to_string(), format!("replies in this state: {state}"))
+                    }
                     claim => (String::new(), text::escape_controls(&claim.to_string())),
                 };
                 Some(Row { seq: None, time, actor: format!("n{}", fact.node?), text })

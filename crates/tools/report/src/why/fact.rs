@@ -132,6 +132,7 @@ claims! {
     Logged { at: DisplayTime, text: String } "logs at {at}: {text}",
     Stack { text: String } "{text}",
     State { state: Box<NodeState> } "{state}",
+    StateAtReply { at: DisplayTime, state: Box<NodeState> } "replies at {at} in this state: {state}",
     EarlierViolation { signature: String, message: String }
         "The run had already violated `{signature}`: {message}.",
     FinalPowerFailure { at: DisplayTime }

@@ -830,12 +830,16 @@ fn has_failed_to_recover(
     Some(event.kind.terminates_node() && !has_sent)
 }
 
-/// Returns the cited event at which a violation happened.
+/// Returns the event at which a violation happened. If the trace doesn't say, picks one of the `cited`.
 fn last_step<'a>(
     trace: Trace<'a>,
     cited: &[&'a Event],
     violation: &Violation,
 ) -> Option<&'a Event> {
+    if let Some(event) = violation.happened.and_then(|moment| trace.event(moment.seq)) {
+        return Some(event);
+    }
+
     let mut events = cited.iter().copied();
     let found = match violation.check_id() {
         // Later events only reveal that the operation at fault was wrong.

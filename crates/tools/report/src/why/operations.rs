@@ -87,7 +87,8 @@ pub(super) fn state_at_reply(trace: Trace<'_>, ops: &[OpId]) -> Option<Fact> {
     if state.commit.is_none() && state.applied.is_none() {
         return None;
     }
-    Some(Fact::new(replied, Claim::State { state: Box::new(state) }))
+    let at = DisplayTime(replied.at);
+    Some(Fact::new(replied, Claim::StateAtReply { at, state: Box::new(state) }))
 }
 
 /// Returns the last read among `ops`, and the last write among them that completed before that read

@@ -63,7 +63,7 @@ fn is_same_row(row: &Fact, other: &Fact) -> bool {
 pub(super) fn sort_by_time(rows: &mut [Fact]) {
     rows.sort_by_key(|row| match row.claim {
         Claim::State { .. } => (u64::MAX, row.node),
-        Claim::Logged { at, .. } => (row.step, Some(at.0)),
+        Claim::Logged { at, .. } | Claim::StateAtReply { at, .. } => (row.step, Some(at.0)),
         _ => (row.step, None),
     });
 }

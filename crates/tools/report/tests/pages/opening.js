@@ -43,12 +43,33 @@ const unreadableDisk = () => endingWith('unreadable-disk', (events) => {
   return [{ sig: 'durability/unreadable', msg: 'recovery fails', at: disks[0].t, core: disks.map(({ seq }) => seq) }];
 });
 
+/** Returns the report of two violations, each of which happened before its last evidence. */
+const provedLater = () => endingWith('proved-later', (events) => {
+  const [first, second, ...later] = events.filter(({ k }) => k === 'op.ok');
+  const last = later.at(-1);
+  const happenedAt = ({ seq, t }) => ({ event: seq, event_t: t, at: last.t, core: [seq, last.seq] });
+  return [
+    { sig: 'durability/acked-not-committed', msg: 'never committed', ...happenedAt(second) },
+    { sig: 'durability/acked-write-lost', msg: 'lost', ...happenedAt(first) },
+  ];
+});
+
 export function testOpening() {
+  it('violation opens on its own event, and not on its last evidence', () => withReport(provedLater(), async (tab) => {
+    const [own, other] = await violations(tab);
+    assert.equal((await cursor(tab)).seq, own.event);
+
+    await tab.click('#more');
+    await tab.click('#others button');
+    assert.equal((await cursor(tab)).seq, other.event);
+    assert.equal(await textOf(tab, '#others time'), `${(Math.floor(other.event_t / 1e6) / 1e3).toFixed(3)}s`);
+  }));
+
   it('stale read opens on that read', () => withReport(library(), async (tab) => {
     const sentence = await textOf(tab, '#sentence');
-    const [{ ops, at }] = await violations(tab);
-    const { k, op, t } = await cursor(tab);
-    assert.deepEqual([k, op, t], ['op.ok', ops.at(-1), at]);
+    const [{ ops, event, event_t: happenedAt }] = await violations(tab);
+    const { seq, k, op, t } = await cursor(tab);
+    assert.deepEqual([seq, k, op, t], [event, 'op.ok', ops.at(-1), happenedAt]);
     assert.ok(sentence.startsWith(`op ${op} read`), sentence);
 
     assert.ok((await textOf(tab, '#steps .decisive strong')).startsWith(`${op} get`));
@@ -73,7 +94,7 @@ export function testOpening() {
   }));
 
   it('other violation has its own time and event', () => withReport(library(), async (tab) => {
-    const [, { ops, at, t: reportedAt }] = await violations(tab);
+    const [, { ops, event_t: at, t: reportedAt }] = await violations(tab);
     assert.ok(at < reportedAt);
     await tab.click('#more');
     await tab.click('#others button');

@@ -353,8 +353,7 @@ pub(super) struct TurnsWithoutDiskIo {
 pub(super) struct OpenRequest {
     pub(super) kind: MessageKind,
     pub(super) term: u64,
-    /// The delivery event.
-    pub(super) seq: u64,
+    pub(super) delivered: squall_trace::Moment,
 }
 
 /// Returns the index into [`Peer::open_requests`] for a request or response of the given kind. Vote
@@ -571,7 +570,8 @@ impl Knowledge {
         self.notify_election_timer(now, message, state);
         if !message.is_opaque && self.must_respond(id, message, state, settings) {
             let open = &mut self.peer(from).open_requests[request_slot(kind)];
-            open.get_or_insert(OpenRequest { kind, term, seq: now.seq });
+            let delivered = squall_trace::Moment { seq: now.seq, at: now.at };
+            open.get_or_insert(OpenRequest { kind, term, delivered });
         }
 
         let round = self.leadership.rounds;

@@ -171,7 +171,7 @@ fn value_that_is_not_recognized_in_a_write_supports_no_claim() {
 fn unexplained_read_is_shown_with_the_progress_of_its_node() {
     // A short summary needs that row more than the proof that the disk has the value.
     let summary = lost_write(servers(1), "put store:wal sync:wal ok commit").summary(80, 6);
-    assert!(summary.contains("n1  running, commit 4"), "{summary}");
+    assert!(summary.contains("0.016s n1  replies in this state: running, commit 4"), "{summary}");
 }
 
 #[test]

@@ -64,6 +64,11 @@ pub fn verify_violations(events: &[Event]) -> Result<Vec<Explanation>, VerifyErr
     violations.sort_by_key(|(_, violation)| violation.core.last().copied());
     let mut explanations = Vec::new();
     for (event, violation) in violations {
+        if let Some(happened) = violation.happened {
+            let own = &events[happened.seq as usize];
+            assert_eq!(own.at, happened.at, "{} has the time of its event", violation.signature);
+        }
+
         let explanation = explain_failure(events, &ExplainTarget::Event(event.seq))?;
         let end = events[..event.seq as usize].partition_point(|event| event.at <= violation.at);
         if let Some(fact) = explanation.facts().find(|fact| !fact_holds(events, end as u64, fact)) {
@@ -380,7 +385,8 @@ impl<'a> Check<'a> {
                 self.events[period].iter().filter(|event| key(event) == key(self.step)).count()
                     >= count
             }
-            Claim::State { state } => {
+            Claim::StateAtReply { at, .. } if at.0 != self.step.at => false,
+            Claim::State { state } | Claim::StateAtReply { state, .. } => {
                 let model = self.model(self.node, self.step.seq + 1);
                 let matches = |shown: Option<u64>, actual: Option<u64>| {
                     shown.is_none_or(|shown| shown == actual.unwrap_or(0))
