@@ -80,10 +80,20 @@ impl<T> EventQueue<T> {
     /// Panics if `at` is earlier than [`EventQueue::now`].
     #[inline(always)]
     pub fn push(&mut self, at: Nanos, item: T) {
+        self.push_with(at, || item);
+    }
+
+    /// Schedules the item that `build` returns. For a large one, this saves a copy.
+    ///
+    /// # Panics
+    ///
+    /// Panics if `at` is earlier than [`EventQueue::now`].
+    #[inline(always)]
+    pub fn push_with(&mut self, at: Nanos, build: impl FnOnce() -> T) {
         // Only this part is inlined, so that the payload is built in its slot and not copied.
         let slot = self.add_key(at);
         assert!(slot.is_none(), "the slot is still occupied");
-        *slot = Some(item);
+        *slot = Some(build());
     }
 
     /// Adds an event at time `at`, and returns the empty place for its payload.

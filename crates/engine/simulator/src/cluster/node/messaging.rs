@@ -93,10 +93,16 @@ impl SimNode {
         delivered: bool,
         cause: u64,
     ) {
-        let Some(token) = report else { return };
-        let input = Box::new(Input::Delivery { to, token, delivered });
-        let after = if delivered { DELIVERY_REPORT_DELAY } else { LOSS_REPORT_DELAY };
-        self.schedule(world, after, ScheduledNodeEvent::Notice { input, cause });
+        if let Some(token) = report {
+            let after = if delivered { DELIVERY_REPORT_DELAY } else { LOSS_REPORT_DELAY };
+            self.notify(world, after, Input::Delivery { to, token, delivered }, cause);
+        }
+    }
+
+    /// Schedules a notice of the transport, `after` nanoseconds from now.
+    #[cold]
+    fn notify(&self, world: &mut World<'_>, after: u64, input: Input<Message>, cause: u64) {
+        self.schedule(world, after, ScheduledNodeEvent::Notice { input: Box::new(input), cause });
     }
 
     /// Notifies the node if the state of its connection to `peer` has changed.
@@ -109,12 +115,7 @@ impl SimNode {
         cause: u64,
     ) {
         if world.transport.update_link_state(self.id, peer, up) {
-            let input = Box::new(Input::Link { peer, up });
-            self.schedule(
-                world,
-                DELIVERY_REPORT_DELAY,
-                ScheduledNodeEvent::Notice { input, cause },
-            );
+            self.notify(world, DELIVERY_REPORT_DELAY, Input::Link { peer, up }, cause);
         }
     }
 
