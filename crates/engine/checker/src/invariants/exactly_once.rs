@@ -36,11 +36,18 @@ invariant! {
 /// to.
 const MAX_WRITES_PER_VALUE: usize = 1_000;
 
+/// A value behind its first bytes as a number, which settles most comparisons without reading it.
+type SortKey<'a> = (u64, &'a [u8]);
+
+fn sort_key(value: &[u8]) -> SortKey<'_> {
+    (value.first_chunk().map_or(0, |start| u64::from_ne_bytes(*start)), value)
+}
+
 /// The puts, appends and reads of one key. `puts` and `appends` map each written value to the
 /// operation that wrote it, or to `None` if several operations may have written it.
 #[derive(Default)]
 struct Writers<'a> {
-    puts: BTreeMap<&'a [u8], Option<&'a Operation>>,
+    puts: BTreeMap<SortKey<'a>, Option<&'a Operation>>,
     appends: BTreeMap<&'a [u8], Option<&'a Operation>>,
     /// The distinct lengths of appended values.
     lengths: BTreeSet<usize>,
@@ -55,12 +62,11 @@ pub(crate) fn find(history: &History, violations: &mut ViolationLog) {
     }
     if let Some(initial) = &history.initial {
         for writers in keys.values_mut() {
-            writers.puts.insert(initial, None);
+            writers.puts.insert(sort_key(initial), None);
         }
     }
 
-    // Only the first violation of each kind on a key is kept, so check the reads in the order in
-    // which they returned.
+    // The judge shows the first violation on a key, so check the reads in the order of their return.
     let reads =
         keys.values().flat_map(|writers| writers.reads.iter().map(move |read| (writers, *read)));
     let mut reads: Vec<_> = reads.collect();
@@ -76,7 +82,7 @@ impl<'a> Writers<'a> {
         match (operation.op.value_change(), &operation.outcome) {
             (_, Outcome::Failed(_)) => {}
             (ValueChange::Set(Some(value)), _) => {
-                let writer = self.puts.entry(value);
+                let writer = self.puts.entry(sort_key(value));
                 writer.and_modify(|other| *other = None).or_insert(Some(operation));
             }
             (ValueChange::Append(value), _) => {
@@ -96,7 +102,7 @@ impl<'a> Writers<'a> {
     fn check_read(
         &self,
         read: &Operation,
-        value: &Value,
+        value: &'a Value,
         index: u64,
         violations: &mut ViolationLog,
     ) {
@@ -123,7 +129,7 @@ impl<'a> Writers<'a> {
 
     /// Returns the writes that produced `value`, newest first, or `None` if they can't be
     /// determined unambiguously.
-    fn decompose(&self, value: &[u8]) -> Option<Vec<&'a Operation>> {
+    fn decompose(&self, value: &'a [u8]) -> Option<Vec<&'a Operation>> {
         let mut rest = value;
         let mut seen = Vec::new();
         while seen.len() < MAX_WRITES_PER_VALUE {
@@ -133,7 +139,7 @@ impl<'a> Writers<'a> {
                 return Some(seen);
             }
 
-            let put = self.puts.get(rest).copied();
+            let put = self.puts.get(&sort_key(rest)).copied();
             let mut appends = self
                 .lengths
                 .iter()
