@@ -68,6 +68,8 @@ struct UsedKey {
     name: Key,
     /// The value that the client saw last, used as the expected value of a compare-and-swap.
     seen: Option<Value>,
+    /// Whether any of the generated operations may change the key.
+    is_written: bool,
 }
 
 /// Consecutive keys that have the same selection weight. Even a million keys with a Zipf
@@ -180,7 +182,9 @@ impl WorkloadGenerator {
         let used = self.used.entry(key).or_insert_with(|| UsedKey {
             name: key_name(key as u64, workload.key_bytes),
             seen: None,
+            is_written: false,
         });
+        used.is_written |= kind != OpKind::Get && self.client > workload.readers;
         let name = used.name.clone();
         let seen = used.seen.clone();
 
@@ -322,13 +326,36 @@ pub fn final_reads<'a>(
             count @ ..=MAX_UNCONDITIONAL_READS => (0..count).collect(),
             _ => generators.flat_map(|generator| generator.used.keys()).copied().collect(),
         };
-        let names = keys.into_iter().map(|number| key_name(number as u64, workload.key_bytes));
-        return names.map(|key| read_op(model_of(workload), key)).collect();
+        return reads_of_keys(workload, keys);
     }
 
     let mut seen = BTreeSet::new();
     let ops = workload.script.iter().map(|scripted| &scripted.op);
     ops.filter(|op| seen.insert(op.key())).map(read_of).collect()
+}
+
+/// Returns those of the [final reads](final_reads) that are worth repeating, at each replica and after a
+/// restart. Keys that no client has tried to write are all alike, so the first stands for the others.
+pub(crate) fn repeated_reads<'a>(
+    workload: &Workload,
+    generators: impl Iterator<Item = &'a WorkloadGenerator>,
+) -> Vec<Op> {
+    if !workload.script.is_empty() {
+        return final_reads(workload, generators);
+    }
+
+    let used = generators.flat_map(|generator| &generator.used);
+    let written = used.filter(|(_, key)| key.is_written);
+    let mut keys: BTreeSet<usize> = written.map(|(number, _)| *number).collect();
+    let unwritten = (0..workload.keys as usize).find(|number| !keys.contains(number));
+    keys.extend(unwritten);
+    reads_of_keys(workload, keys)
+}
+
+/// Returns a read of each of the random workload's keys with these `numbers`.
+fn reads_of_keys(workload: &Workload, numbers: BTreeSet<usize>) -> Vec<Op> {
+    let names = numbers.into_iter().map(|number| key_name(number as u64, workload.key_bytes));
+    names.map(|key| read_op(model_of(workload), key)).collect()
 }
 
 /// Returns the length of the value that `op` writes, if it exceeds that of the workload's usual values.
@@ -462,6 +489,21 @@ mod tests {
 
         assert!(matches!(highest, Some(900_000..1_000_000)), "{highest:?}");
         assert_eq!((generator.weights.len(), generator.used.len()), (1, 50));
+    }
+
+    #[test]
+    fn reads_are_repeated_for_every_written_key_and_for_one_other() {
+        let workload = Workload { keys: 100, ..Workload::default() };
+        let mut generator =
+            WorkloadGenerator::new(&workload, ValueAlphabet::Plain, 1, &KeyedRng::new(0));
+        let ops = Vec::from_iter((1..=40).map(|number| generator.generate(&workload, number).op));
+        let written = BTreeSet::from_iter(ops.iter().filter(|op| !op.is_read()).map(Op::key));
+
+        let reads = repeated_reads(&workload, [&generator].into_iter());
+        let repeated = BTreeSet::from_iter(reads.iter().map(Op::key));
+        assert!(!written.is_empty() && repeated.is_superset(&written));
+        assert_eq!(repeated.len(), written.len() + 1);
+        assert_eq!(final_reads(&workload, [&generator].into_iter()).len(), 100);
     }
 
     #[test]
