@@ -310,13 +310,15 @@ fn known_failure_for_one_table_does_not_excuse_another() {
 
 #[test]
 fn only_a_known_table_is_given_up_before_the_deadline() {
-    let waits_for_deadline = |digest| {
+    let message = |digest| {
         let settings = [THREE_NODES, ("limits.recovery-deadline", "5s")];
-        let run = run(&store(&shell("digest", digest)), 1, KNOWN_TABLE, &settings);
-        run.message().contains("after 5.000s (`recovery-deadline`)")
+        run(&store(&shell("digest", digest)), 1, KNOWN_TABLE, &settings).message().to_owned()
     };
-    assert!(!waits_for_deadline("echo a=$(({id} / 3)) b=0"));
-    assert!(waits_for_deadline("echo a=$(({id} / 3)) b=$(({id} / 3))"));
+
+    let known = message("echo a=$(({id} / 3)) b=0");
+    assert!(known.contains("after 0.400s without faults"), "{known}");
+    let new = message("echo a=$(({id} / 3)) b=$(({id} / 3))");
+    assert!(new.contains("after 5.000s (`recovery-deadline`)"), "{new}");
 }
 
 #[test]
