@@ -175,7 +175,12 @@ impl Image {
     /// Returns whether the file contains a runtime that logs its stacks on `SIGQUIT`: Go's, or a JVM.
     #[must_use]
     pub fn dumps_stacks(&self) -> bool {
-        ["java", "libjvm.so"].contains(&&*self.name) || go::is_go(&self.elf())
+        ["java", "libjvm.so"].contains(&&*self.name) || self.is_go()
+    }
+
+    /// Returns whether the file is a Go program, without reading its functions.
+    pub(crate) fn is_go(&self) -> bool {
+        go::is_go(&self.elf())
     }
 
     /// Returns the function that contains `address`.

@@ -1,5 +1,6 @@
 //! Tests of what a run costs, and of the probes that need further simulations.
 
+use std::process::Command;
 use std::time::Duration;
 
 use squall_scenario::{Fault, FaultTarget, Plan, ScriptedFault};
@@ -9,7 +10,7 @@ use squall_system::options::SECOND;
 use squall_trace::{Event, Verdict};
 
 use super::operator::{scripted, shell, store};
-use super::{Run, defects, load, run};
+use super::{Directory, Run, defects, load, run};
 
 impl Run {
     fn phases(&self) -> Vec<&str> {
@@ -223,4 +224,30 @@ fn fault_is_removed_although_the_failure_then_comes_much_later() {
     let [before, after] = result.size;
     assert!(before.faults == 1 && after.faults == 0, "{before:?} to {after:?}");
     assert!(after.events > before.events, "{before:?} to {after:?}");
+}
+
+#[test]
+#[ignore = "needs Go"]
+fn monitor_dozes_until_a_goroutine_holds_up_the_others() {
+    let directory = Directory::new();
+    let source = directory.write("main.go", include_str!("monitor.go"));
+    let program = directory.path().join("monitor");
+    let build = Command::new("go").args(["build", "-o"]).args([&program, &source]).status();
+    assert!(build.unwrap().success());
+
+    let description = format!(
+        "command = [{program:?}]\nsingle-node = true\nelection-timeout = '100ms'\nlog.ready = 'ready'"
+    );
+    let settings = [("limits.duration", "10s"), ("disk.sync", "100ms")];
+    let run = run(&load(&description).unwrap(), 1, "", &settings);
+    run.assert_logged("ticks during sync true");
+    run.assert_logged("ticks during spin true");
+
+    // Each of the 970 ticks would otherwise take a sleep, and further polls.
+    let count = |name| {
+        let calls = run.cost.calls.iter().filter(|call| call.name == name);
+        calls.map(|call| call.count).sum::<u64>()
+    };
+    assert!(count("nanosleep") < 500, "{:?}", run.cost.calls);
+    assert!(count("epoll_pwait") < 2500, "{:?}", run.cost.calls);
 }

@@ -11,6 +11,7 @@ use libc::*;
 use super::processes::refusal;
 use super::{check_flags, untraced_calls};
 use crate::abi::{Address, Fd, Pointer, Wire};
+use crate::kernel::go_runtime::Runtime;
 use crate::kernel::objects::process::Thread;
 use crate::kernel::objects::timer::TimerId;
 use crate::kernel::{Attempt, Break, Call, CallResult, Kernel, errno, host_result};
@@ -256,6 +257,7 @@ impl Kernel {
         thread.robust_list = Pointer::default();
 
         process.program = program;
+        process.runtime = Runtime::Unknown;
         process.has_new_program = true;
         process.is_dumpable = true;
         process.address_space = call.process;

@@ -121,7 +121,7 @@ impl Kernel {
         mask: Pointer<SignalSet>,
     ) -> CallResult {
         self.use_signal_mask(call, mask)?;
-        self.sys_epoll_wait(call, epoll, events, capacity, milliseconds)
+        self.sys_epoll_wait(call, epoll, events, capacity, self.poll_timeout(call, milliseconds))
     }
 
     pub(super) fn sys_epoll_pwait2(

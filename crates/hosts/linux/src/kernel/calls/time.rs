@@ -15,7 +15,7 @@ use crate::abi::{Fd, Pointer, Time, Timespec, Timeval, Usage, structs};
 use crate::kernel::objects::descriptor::Object;
 use crate::kernel::objects::pseudo_files::CLOCK_TICK;
 use crate::kernel::objects::signal::Target;
-use crate::kernel::objects::timer::{MIN_SLEEP, SignalTimer, Timer, TimerDescriptor, TimerId};
+use crate::kernel::objects::timer::{SignalTimer, Timer, TimerDescriptor, TimerId};
 use crate::kernel::{Break, Call, CallResult, Kernel, Wait, errno};
 use crate::ptrace::clock::is_wall_clock;
 
@@ -179,7 +179,7 @@ impl Kernel {
         }
 
         self.thread_mut(call).call_state.remaining = remaining;
-        Err(Break::Wait(Wait::Sleep, self.deadline_after(Some(time.max(MIN_SLEEP)))))
+        Err(Break::Wait(Wait::Sleep, Some(self.end_of_sleep(call, time))))
     }
 
     pub(super) fn sys_alarm(&mut self, call: Call, seconds: u32) -> CallResult {

@@ -14,6 +14,7 @@ use super::timer::{SignalTimer, TimerId};
 use crate::abi::signal::SignalInfo;
 use crate::abi::{Address, Fd, Limit, Pointer};
 use crate::kernel::calls::{AioContext, Segments};
+use crate::kernel::go_runtime::Runtime;
 use crate::kernel::idle::Idleness;
 use crate::kernel::spin::Streak;
 use crate::kernel::{Blocked, CallState, Kernel, Wait};
@@ -74,6 +75,7 @@ pub(crate) struct Process {
     pub(crate) exited_main: Option<Tracee>,
     /// The path of the program.
     pub(crate) program: String,
+    pub(crate) runtime: Runtime,
     pub(crate) family: Family,
     /// The signal that the process receives when its parent exits, or 0.
     pub(crate) orphan_signal: i32,
@@ -136,6 +138,7 @@ impl Process {
             host,
             exited_main: None,
             program,
+            runtime: Runtime::Unknown,
             family: Family { parent: INIT, group: id, session: id },
             orphan_signal: 0,
             is_reaper: false,
