@@ -5,7 +5,7 @@
 //! address of client 0, so only a partition that names it cuts it off. Like those of the clients,
 //! they are not recorded as events.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use squall_checker::exit::ExitFacts;
@@ -50,6 +50,9 @@ pub trait Operator<M> {
     /// Returns the rows on which the latest [comparison](Job::Compare) has ended, if it has ended and its
     /// digests have rows.
     fn latest_rows(&self) -> Option<RowKeys>;
+
+    /// Returns how often `node` has reached each of the coverage points that stand for a step of a snapshot.
+    fn snapshot_steps(&self, node: NodeId) -> BTreeMap<String, u32>;
 
     /// Returns the reason why the operator has not finished with the `members`, if there is one.
     fn obstacle(&self, members: NodeSet) -> Option<Obstacle>;

@@ -44,6 +44,8 @@ pub(crate) struct Deployment {
     pub(super) founding_conf: Cell<Option<RaftEvent>>,
     /// The coverage points that have been reported, each with whether it was reached.
     pub(super) coverage_points: RefCell<BTreeSet<(String, bool)>>,
+    /// The number of times that each node has reached each point whose name ends in "snapshot".
+    pub(super) snapshot_steps: RefCell<BTreeMap<NodeId, BTreeMap<String, u32>>>,
     /// The number of bytes of output that have been reported as events.
     pub(super) logged_bytes: Cell<usize>,
     /// The number of operations that the clients have sent to any node.
@@ -105,6 +107,7 @@ impl Deployment {
             states: RefCell::default(),
             founding_conf: Cell::new(None),
             coverage_points: RefCell::default(),
+            snapshot_steps: RefCell::default(),
             logged_bytes: Cell::new(0),
             requests: Cell::new(0),
             http_requests: Cell::new(0),
@@ -117,6 +120,12 @@ impl Deployment {
     }
 
     pub(super) fn report(&self, event: EventKind) {
+        if let EventKind::Sometimes { node, name, reached: true } = &event
+            && name.ends_with("snapshot")
+        {
+            let mut steps = self.snapshot_steps.borrow_mut();
+            *steps.entry(*node).or_default().entry(name.to_string()).or_default() += 1;
+        }
         self.reporter.report(event);
     }
 
