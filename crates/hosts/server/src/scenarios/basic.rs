@@ -4,6 +4,19 @@
 //! A test's name is also its `theme`, which a shrunk case keeps. No other run depends on a test's
 //! result. Each test lists the parts of the description that it is the first to use, so that a
 //! [hint](crate::hints) can point to them if it fails.
+//!
+//! Each way in which a node's durable state can change has a test that restarts the node before a later
+//! change can cover it up:
+//!
+//! | Change | Read back by |
+//! |---|---|
+//! | A vote, or appended entries | `power-failure` |
+//! | Replaced entries | `partition` |
+//! | A snapshot of the node's own, and the compaction of its log | `install-snapshot`, `tasks` |
+//! | A snapshot from the leader | `install-snapshot` |
+//! | A change of members | `one-voter` from the log, and `add-node` from a snapshot |
+
+mod outages;
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
@@ -33,14 +46,8 @@ const TIME_AFTER_TASKS: u64 = 15;
 /// may have to elect a leader first.
 const TIME_TO_FALL_BEHIND: u64 = 10;
 
-/// The time for which a leader is cut off so that another takes over, in multiples of the timescale.
-const TIME_TO_FAIL_OVER: u64 = 6;
-
-/// The time in which a node catches up after a partition, in multiples of the timescale.
-const TIME_TO_REJOIN: u64 = 3;
-
-/// The number of writes after which a node that has missed them is likely to need a snapshot.
-const WRITES_PER_SNAPSHOT: u64 = 30;
+/// The start of the name of each scenario of [`BasicTest::MissedTask`].
+const MISSED_TASK_PREFIX: &str = "missed-task-";
 
 squall_system::named! {
     /// A basic test of a server. The variants go from easy to hard.
@@ -53,6 +60,8 @@ squall_system::named! {
         GracefulStop = "graceful-stop",
         /// Tests the server's syncs.
         PowerFailure = "power-failure",
+        /// Tests a node that needs a snapshot to catch up.
+        InstallSnapshot = "install-snapshot",
         /// Tests a cluster without the node that has founded it.
         LostNode = "lost-node",
         /// Tests `max-value-bytes`.
@@ -65,6 +74,9 @@ squall_system::named! {
         Settings = "settings-N",
         /// Tests the `tasks`.
         Tasks = "tasks",
+        /// Tests the `tasks` and the `digest`. It has one scenario for each task, such as
+        /// `missed-task-add-user`.
+        MissedTask = "missed-task-NAME",
         /// Tests `add` and `join`.
         AddNode = "add-node",
         /// Tests `remove`.
@@ -86,6 +98,7 @@ impl BasicTest {
     pub fn of_scenario(name: &str) -> Option<Self> {
         match name.strip_prefix("settings-") {
             Some(position) if position.parse::<u64>().is_ok() => Some(BasicTest::Settings),
+            _ if name.starts_with(MISSED_TASK_PREFIX) => Some(BasicTest::MissedTask),
             _ => BasicTest::named(name),
         }
     }
@@ -96,11 +109,14 @@ impl BasicTest {
         match self {
             Self::LeaderCrash => "The leader is killed, and another node must take over.",
             Self::Partition => {
-                "A leader is cut off, and misses many writes. One replaces its entries, and restarts."
+                "The leader is cut off with a pending write. It replaces that entry, and restarts."
             }
             Self::GracefulStop => "The leader stops gracefully, and starts again.",
             Self::PowerFailure => {
                 "Syncs are slow. All nodes lose power, and every write that wasn't synced."
+            }
+            Self::InstallSnapshot => {
+                "A node misses enough writes to need a snapshot. All nodes then lose power."
             }
             Self::LostNode => "n1 is lost for good, and its peers restart without it.",
             Self::LargeValues => "A client writes values of up to 1 MB.",
@@ -112,7 +128,8 @@ impl BasicTest {
             Self::Tasks => {
                 "Each task runs on every node, and again during a snapshot. Nodes restart from theirs."
             }
-            Self::AddNode => "A fourth voter joins the idle cluster, and must catch up.",
+            Self::MissedTask => "A follower misses one task, and catches up from a snapshot.",
+            Self::AddNode => "A fourth voter joins the idle cluster, and all nodes restart.",
             Self::RemoveNode => {
                 "A follower is removed. If possible, a newcomer then has to take over."
             }
@@ -130,7 +147,12 @@ impl BasicTest {
     fn restarts(self) -> bool {
         matches!(
             self,
-            Self::PowerFailure | Self::LostNode | Self::LargeValues | Self::OneVoter | Self::Tasks
+            Self::PowerFailure
+                | Self::LostNode
+                | Self::LargeValues
+                | Self::OneVoter
+                | Self::Tasks
+                | Self::AddNode
         )
     }
 }
@@ -155,12 +177,6 @@ struct Test {
 impl Test {
     fn lasting(duration: Nanos, keys: String) -> Self {
         Test { duration: Some(duration), keys, ..Test::default() }
-    }
-
-    /// Returns a test in which a node joins the idle cluster in this `role`, with `count` requests.
-    fn joining(role: &str, count: u64) -> Self {
-        let keys = format!("cluster.spares = 1\nlimits.join = '{role}'\n");
-        Test::lasting(0, keys + &successful_changes(count))
     }
 
     fn with_hint(mut self, hint: Hint) -> Self {
@@ -207,10 +223,11 @@ impl Server {
 
             let variants = match kind {
                 BasicTest::Settings => self.settings_variants(),
+                BasicTest::MissedTask => self.missed_task_variants(),
                 _ => vec![(kind.name().to_owned(), String::new())],
             };
-            for (name, settings) in variants {
-                let text = self.test_text(kind, &name, &test) + &settings;
+            for (name, keys) in variants {
+                let text = self.test_text(kind, &name, &test) + &keys;
                 scenarios.push((name, text));
             }
         }
@@ -252,8 +269,9 @@ impl Server {
              workload.attempt-timeout = '{timeout}'
              {workload}
              {keys}",
-            // A missing sync should fail one test, and not all of them.
-            survive = u8::from(kind != BasicTest::PowerFailure),
+            // A missing sync should only fail the tests that are about a power failure.
+            survive =
+                u8::from(!matches!(kind, BasicTest::PowerFailure | BasicTest::InstallSnapshot)),
         )
     }
 
@@ -311,6 +329,7 @@ impl Server {
             BasicTest::GracefulStop => restarts
                 .then(|| self.fault_test(outage / 4, "crash", "target = 'leader', how = 'stop'")),
             BasicTest::PowerFailure => restarts.then(|| Test::lasting(0, self.slow_syncs())),
+            BasicTest::InstallSnapshot => self.snapshot_test(),
             BasicTest::LostNode => may_lose_node.then(|| self.loss_test(&["n1"])),
             BasicTest::LargeValues => self.large_values_test(),
             BasicTest::OneVoter => {
@@ -321,6 +340,7 @@ impl Server {
             BasicTest::Tasks => {
                 (restarts && description.tasks_change_observed_state()).then(|| self.task_test())
             }
+            BasicTest::MissedTask => self.missed_task_test(),
             BasicTest::AddNode => changes_members.then(|| self.addition_test()),
             BasicTest::RemoveNode if rotates => Some(self.rotation_test(false)),
             BasicTest::RemoveNode => changes_members.then(|| self.removal_test()),
@@ -347,72 +367,6 @@ impl Server {
         let losses =
             targets.iter().map(|node| self.fault(1, "destroy", &format!("target = '{node}'")));
         Test::lasting(self.calibration.timescale, losses.collect())
-    }
-
-    /// Returns a test in which a leader is cut off, so that it needs a snapshot, and then another, so that
-    /// it has to replace entries.
-    fn partition_test(&self) -> Test {
-        // The cluster has formed once an operation has needed a quorum. A read is retried until then, but
-        // it may be local, and an early write may end with an error.
-        let formation = format_duration(self.calibration.formation);
-        let mut keys = operation(1, "at = '0s'\nget = { key = 'old' }");
-        keys += &operation(1, &format!("at = '0s'\n{}", put("old", 0)));
-        keys += &operation(1, &format!("at = '{formation}'\n{}", put("old", 1)));
-
-        let mut start = 2;
-        if self.description.capabilities().delete {
-            keys = self.frequent_snapshots() + &keys + &self.missed_deletion(start);
-            start += TIME_TO_FALL_BEHIND + TIME_TO_REJOIN;
-        }
-        keys += &self.replaced_entries(start);
-
-        let end = start + TIME_TO_FAIL_OVER + TIME_TO_REJOIN;
-        let clients = Some(1 + self.description.usual_nodes());
-        Test { is_scripted: true, clients, ..Test::lasting(end * self.calibration.timescale, keys) }
-    }
-
-    /// Returns the steps in which the leader is cut off after this many `timeouts`, and misses a deletion and
-    /// enough writes to need a snapshot. A node that merges a snapshot into its state then keeps the deleted key.
-    fn missed_deletion(&self, timeouts: u64) -> String {
-        let length = format_duration(TIME_TO_FALL_BEHIND * self.calibration.timescale);
-        let isolation = format!("for = '{length}', shape = 'isolate-leader'");
-        let mut keys = self.fault(timeouts, "partition", &isolation);
-
-        // The first attempts may go to the old leader, and time out.
-        keys += &operation(1, "when = 'k:fault.start'\ndelete = { key = 'old' }");
-        for _ in 1..self.description.usual_nodes() {
-            keys += &operation(1, "at = '0s'\ndelete = { key = 'old' }");
-        }
-        for number in 0..WRITES_PER_SNAPSHOT {
-            keys += &operation(1, &format!("at = '0s'\n{}", put("new", number + 2)));
-        }
-        keys
-    }
-
-    /// Returns the steps in which the leader is cut off after this many `timeouts`, and accepts a write that
-    /// it can't commit. Once its successor has replaced that entry, every node has to read its log back.
-    fn replaced_entries(&self, timeouts: u64) -> String {
-        let timescale = self.calibration.timescale;
-        let length = format_duration(TIME_TO_FAIL_OVER * timescale);
-        let isolation = format!("for = '{length}', shape = 'isolate-leader'");
-        let mut keys = self.fault(timeouts, "partition", &isolation) + "id = 'depose'\n";
-
-        // Nobody knows which node leads, so each gets a write from a client of its own. A successor that appends
-        // no entry of its own needs a later write too.
-        let failover = format_duration(TIME_TO_FAIL_OVER * timescale / 2);
-        let cut = "event = 'k:fault.start fault:depose'";
-        for node in 1..=self.description.usual_nodes() {
-            let pending = put(&format!("pending{node}"), node);
-            keys += &operation(node + 1, &format!("when = {{ {cut} }}\nto = 'n{node}'\n{pending}"));
-        }
-        let later = put("later", 0);
-        keys += &operation(2, &format!("when = {{ {cut}, after = '{failover}' }}\n{later}"));
-
-        if !self.description.is_volatile {
-            let rejoined = timeouts + TIME_TO_FAIL_OVER + TIME_TO_REJOIN;
-            keys += &self.fault(rejoined, "crash", "for = '1ms', target = 'all', how = 'kill'");
-        }
-        keys
     }
 
     fn large_values_test(&self) -> Option<Test> {
@@ -505,8 +459,16 @@ impl Server {
         self.description.usual_nodes() + 1
     }
 
+    /// Returns a test in which a node joins the idle cluster in this `role`, with `count` requests.
+    fn joining_test(&self, role: &str, count: u64) -> Test {
+        let keys = format!("cluster.spares = 1\nlimits.join = '{role}'\n");
+        Test::lasting(0, self.frequent_snapshots() + &keys + &successful_changes(count))
+    }
+
     fn addition_test(&self) -> Test {
-        Test::joining("voter", 1).with_hint(Hint::Request("[add]")).starting(self.spare(), "`join`")
+        self.joining_test("voter", 1)
+            .with_hint(Hint::Request("[add]"))
+            .starting(self.spare(), "`join`")
     }
 
     /// Returns a test in which the cluster only recovers if both an addition and a removal have had an
@@ -578,7 +540,7 @@ impl Server {
     }
 
     fn promotion_test(&self) -> Test {
-        Test::joining("learner", 2)
+        self.joining_test("learner", 2)
             .with_hint(Hint::Request("[add-learner] or [promote]"))
             .starting(self.spare(), "`join`")
     }
@@ -671,10 +633,19 @@ impl Server {
 
     /// Returns the keys that choose the settings with which snapshots are likeliest to be frequent.
     fn frequent_snapshots(&self) -> String {
+        self.choose_settings(position_for_frequent_snapshots)
+    }
+
+    /// Returns the keys that choose the settings with which snapshots are likeliest to be rare.
+    fn rare_snapshots(&self) -> String {
+        self.choose_settings(position_for_rare_snapshots)
+    }
+
+    /// Returns the keys that give each setting the alternative at the 1-based position from `choose`.
+    fn choose_settings(&self, choose: fn(&[String]) -> usize) -> String {
         let mut keys = String::new();
         for setting in &self.description.settings {
-            let position = position_for_frequent_snapshots(&setting.alternatives);
-            keys += &format!("node.{} = {position}\n", setting.name);
+            keys += &format!("node.{} = {}\n", setting.name, choose(&setting.alternatives));
         }
         keys
     }
@@ -704,20 +675,17 @@ impl Server {
 /// A setting doesn't say what it is for. But a threshold is a number, for which 0 often means never. Any
 /// other setting usually lists the server's default first.
 fn position_for_frequent_snapshots(alternatives: &[String]) -> usize {
-    let numbers = (1..).zip(alternatives).filter_map(|(position, alternative)| {
-        Some((alternative.parse::<NonZeroU64>().ok()?, position))
-    });
-    numbers.min().map_or(alternatives.len().min(2), |(_, position)| position)
+    thresholds(alternatives).min().map_or(alternatives.len().min(2), |(_, position)| position)
 }
 
-/// Returns an optional step in the script of a `client`.
-fn operation(client: u64, keys: &str) -> String {
-    format!("[[op]]\nclient = {client}\noptional = true\n{keys}\n")
+/// Returns the 1-based position of the alternative that is the likeliest to make snapshots rare.
+fn position_for_rare_snapshots(alternatives: &[String]) -> usize {
+    thresholds(alternatives).max().map_or(1, |(_, position)| position)
 }
 
-/// Returns the action of a step that writes a value with this `number`.
-fn put(key: &str, number: u64) -> String {
-    format!("put = {{ key = '{key}', value = '1.{number}' }}")
+/// Returns the alternatives that are positive numbers, each with its 1-based position.
+fn thresholds(alternatives: &[String]) -> impl Iterator<Item = (NonZeroU64, usize)> {
+    (1..).zip(alternatives).filter_map(|(position, text)| Some((text.parse().ok()?, position)))
 }
 
 /// Returns the assertion that `count` membership changes succeed.

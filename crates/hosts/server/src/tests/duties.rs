@@ -112,16 +112,18 @@ fn stop_may_wait_for_the_clients_to_disconnect() {
 }
 
 #[test]
-fn node_misses_a_deletion_and_many_writes_in_the_test_of_a_partition() {
+fn node_misses_a_deletion_and_many_writes_together_with_a_task() {
     let server = load(&description("")).unwrap().try_out(None).unwrap();
-    let text = server.basic_test("partition").unwrap();
-    let scenario = squall_scenario::parse_scenario("partition.toml", &text, &[]).unwrap();
+    let text = server.basic_test("missed-task-add-user").unwrap();
+    let scenario = squall_scenario::parse_scenario("basic.toml", &text, &[]).unwrap();
     let Run { events, report, .. } = simulate(&server, &build_plan(&scenario, 1));
 
     let is_end =
         |event: &EventKind| matches!(event, EventKind::FaultEnd { kind: FaultKind::Partition, .. });
-    let start =
-        events.iter().position(|event| matches!(event, EventKind::FaultStart { .. })).unwrap();
+    let is_start = |event: &EventKind| {
+        matches!(event, EventKind::FaultStart { kind: FaultKind::Partition, .. })
+    };
+    let start = events.iter().position(is_start).unwrap();
     let missed =
         events[start..].iter().take_while(|event| !is_end(event)).filter_map(|event| match event {
             EventKind::Return { id, outcome, .. } if matches!(**outcome, Outcome::Ok { .. }) => {

@@ -1,7 +1,7 @@
 //! Tests of the observer for raft-rs, in a real server with correct and incorrect `Ready` loops.
 
 use squall_system::{RaftEvent, RaftEventKind};
-use squall_trace::{EventKind, HealthCheck, HealthResult, Verdict};
+use squall_trace::{CheckId, EventKind, HealthCheck, HealthResult, Verdict};
 
 use super::basic::run_basic;
 use super::states::{KNOWN_COUNT, assert_known_field_hides_no_other};
@@ -45,11 +45,34 @@ const SETTINGS: [(&str, &str); 9] = [
     ("limits.recovery-deadline", "5s"),
 ];
 
+/// Two tasks, of which the second recreates the row that the first deletes.
+const TASKS: &str = "
+tasks.delete-user.request = 'PUT /delete/user'
+tasks.put-user.request = 'PUT /user/ann'
+";
+
+const SNAPSHOT_SETTING: &str = "
+env.SQUALL_SNAPSHOT_ENTRIES = '{snapshot-entries}'
+settings.snapshot-entries = [20, 5, 50]
+";
+
 fn server(options: &str, keys: &str) -> Server {
+    load_fixture(options, &format!("{DESCRIPTION}{keys}"))
+}
+
+/// Loads the fixture without its observer, and with a `digest` instead.
+fn black_box(options: &str, keys: &str) -> Server {
+    let (requests, _) = DESCRIPTION.split_once("raft-events").unwrap();
+    let view = "digest = { request = 'GET /digest', ok = '200 {digest}' }
+                log.leader = 'leading in term {term}'";
+    load_fixture(options, &format!("{requests}{view}\n{keys}"))
+}
+
+fn load_fixture(options: &str, keys: &str) -> Server {
     let options = options.replace(' ', "', '");
     let program = example_path("raft-rs-fixture");
     let command = format!("command = ['{program}', '{{ip}}', '{{cluster}}', '{options}']");
-    load(&format!("{command}{DESCRIPTION}{keys}")).unwrap_or_else(|error| panic!("{error}"))
+    load(&format!("{command}{keys}")).unwrap_or_else(|error| panic!("{error}"))
 }
 
 fn run_cluster(option: &str, seed: u64, faults: &str) -> Run {
@@ -167,6 +190,62 @@ fn slow_syncs_of_a_basic_test_expose_a_vote_that_is_sent_early() {
     let verdict = |option| run_basic(&server(option, ""), "power-failure").verdict;
     assert_eq!(verdict("plain"), Verdict::Pass);
     assert_eq!(verdict("early-send").signature().as_deref(), Some("election-quorum/not-durable"));
+}
+
+#[test]
+fn basic_tests_read_each_change_of_the_durable_state_back() {
+    let changes = [
+        ("power-failure", &["forget-vote", "lose-last-entry"][..]),
+        ("partition", &["keep-replaced"]),
+        ("install-snapshot", &["empty-snapshot", "lose-first-entry", "empty-install"]),
+        ("add-node", &["first-members"]),
+    ];
+    for (name, mistakes) in changes {
+        let verdict = |option| run_basic(&server(option, SNAPSHOT_SETTING), name).verdict;
+        assert_eq!(verdict("plain"), Verdict::Pass, "{name}");
+        for mistake in mistakes {
+            assert!(!verdict(mistake).violations().is_empty(), "{name} misses {mistake}");
+        }
+    }
+}
+
+#[test]
+fn merged_snapshot_fails_a_basic_test_although_a_later_task_recreates_the_row() {
+    let observed = |option| run_basic(&server(option, TASKS), "install-snapshot").verdict;
+    assert_eq!(observed("plain"), Verdict::Pass);
+    let merged = observed("merge-state");
+    assert!(merged.violations()[0].is_from(CheckId::StateMachineSafety), "{merged:?}");
+
+    let compared = |option| run_basic(&black_box(option, TASKS), "missed-task-delete-user").verdict;
+    assert_eq!(compared("plain"), Verdict::Pass);
+    assert_eq!(compared("merge-state").signature().as_deref(), Some("convergence/diverged"));
+}
+
+#[test]
+fn restart_does_not_repair_a_merged_snapshot_before_the_digests_are_compared() {
+    let delete = "delete = { request = 'PUT /delete/{key}', ok = '200', refused = '421' }";
+    let verdict = run_basic(&black_box("merge-state", delete), "install-snapshot").verdict;
+    assert_eq!(verdict.signature().as_deref(), Some("convergence/diverged"));
+}
+
+#[test]
+fn log_of_snapshots_ends_the_writes_before_a_join_and_shows_its_snapshot() {
+    let join = |events: &str| {
+        let settings = [("cluster.nodes", "3"), ("cluster.spares", "1"), ("limits.join", "voter")];
+        let report = run(&black_box("plain", events), 1, "", &settings).report;
+        let join = report.health.iter().find(|found| found.check == HealthCheck::Join).unwrap();
+        (join.result, report.history.operations.len())
+    };
+    let taking = "log.events.taking-snapshot = 'taking a snapshot'\n";
+    let installing = "log.events.installing-snapshot = 'installing a snapshot'\n";
+
+    let (unlogged, most_operations) = join("");
+    let (logged, operations) = join(&[taking, installing].concat());
+    assert_eq!([unlogged, logged], [HealthResult::NoSnapshot, HealthResult::Met]);
+    assert!(operations + 150 < most_operations, "{operations} of {most_operations}");
+
+    // A newcomer takes snapshots of its own, even if it has got the whole log.
+    assert_eq!(join(taking).0, HealthResult::NoSnapshot);
 }
 
 #[test]
