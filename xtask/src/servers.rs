@@ -20,6 +20,7 @@ pub(crate) const SWEEPS: &[Sweep] = &[
     ("nats", "swarm --set=theme=mixed", "1..3", &[]),
     ("vault", "swarm --set=theme=pauses", "17..19", &["deposed-node-stays-active"]),
     ("nomad", "tasks", "1..2", &["snapshot-omits-autopilot"]),
+    ("consul-tables", "swarm", "0..10", &["consul-10025", "consul-10656"]),
     ("ovsdb", "swarm --set=theme=first-start", "0..24", &["stopped-while-joining"]),
     ("dqlite", "swarm", "0..8", &["half-written-identity"]),
     ("zookeeper", "swarm --set=node.sync-first-snapshot=1", "0..6", &["first-snapshot-not-synced"]),
@@ -190,6 +191,7 @@ fn install(sh: &Shell, name: &str, prefix: &Path) -> Result<()> {
     };
     match name {
         "consul" | "nomad" | "vault" => drop(repo::require(sh, name)?),
+        "consul-tables" => drop(repo::require(sh, "consul")?),
         "ovsdb" => {
             repo::require(sh, "ovsdb-server")?;
             repo::require(sh, "socat")?;
