@@ -330,6 +330,7 @@ fn search(
 
     let mut shown = started;
     let mut written = started;
+    let mut has_checkpoint = false;
     let mut write_error = None;
     let mut keep_going = |progress: &ShrinkProgress<'_>| {
         let end =
@@ -346,10 +347,12 @@ fn search(
             show_progress(progress_line(progress.size, progress.runs, left, limits), &mut shown);
         }
 
+        // A sweep's budget may end the process before a slow system has had any smaller run.
         if let Some(path) = checkpoint
-            && progress.is_new_best
+            && (progress.is_new_best || !has_checkpoint)
             && written.elapsed() > SAVE_INTERVAL
         {
+            has_checkpoint = true;
             written = Instant::now();
             let case = candidate_case(failure, &failure.title, progress.signature, progress.best);
             write_error = write(path, &with_guards(case, failure), &[]).err();

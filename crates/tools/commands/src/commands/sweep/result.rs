@@ -120,6 +120,7 @@ pub(super) fn finish_sweep(
             || {
                 stop.is_overdue().then(|| {
                     output::eprint_line(" stopped  while shrinking; the reports are complete");
+                    output::eprint_line("          any unfinished case is next to its trace");
                     code
                 })
             },
