@@ -118,6 +118,8 @@ pub struct ImportedHistory {
     pub nemesis: Vec<NemesisEvent>,
     /// A sentence about the lines of a trace that could not be read, if there are any.
     pub unknown_lines: Option<String>,
+    /// The number of calls that a trace's workload has made. They are not part of the history.
+    pub workload_calls: u64,
 }
 
 /// An event that Jepsen's nemesis logged. It normally logs each action twice: when it begins, and
@@ -282,6 +284,7 @@ impl ImportedHistory {
             keyed: true,
             nemesis: Vec::new(),
             unknown_lines: None,
+            workload_calls: 0,
         }
     }
 
@@ -309,6 +312,7 @@ impl ImportedHistory {
             keyed: true,
             nemesis: Vec::new(),
             unknown_lines: None,
+            workload_calls: 0,
         })
     }
 

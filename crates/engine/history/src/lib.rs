@@ -43,6 +43,7 @@
 //! [`linearizability`] checks the history, and explains a failure with a counterexample.
 
 mod builder;
+pub mod client;
 pub mod display;
 pub mod formats;
 pub mod json;
@@ -51,5 +52,6 @@ pub mod linearizability;
 pub mod operation;
 
 pub use builder::HistoryBuilder;
+pub use client::ClientName;
 pub use linearizability::{DetailedVerdict, linearizable};
 pub use operation::{CowStr, History, OpId, Operation, Outcome, UNTIMED_FLAG};

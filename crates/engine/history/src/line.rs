@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use squall_system::{Op, OpKind};
 
+use crate::client::ClientName;
 use crate::json::{FieldError, JsonFields};
 use crate::operation::OpId;
 
@@ -34,10 +35,7 @@ pub fn parse_prefixed_number(text: &str, tag: char) -> Option<u64> {
 #[must_use]
 pub fn parse_op_id(text: &str) -> Option<OpId> {
     let (client, number) = text.split_once('.')?;
-    Some(OpId {
-        client: parse_prefixed_number(client, 'c')?,
-        number: parse_canonical_number(number)?,
-    })
+    Some(OpId { client: ClientName::parse(client)?, number: parse_canonical_number(number)? })
 }
 
 /// Parses a decimal number that has no sign and no leading zeros.

@@ -5,6 +5,8 @@ use std::fmt;
 
 use squall_system::{Nanos, Op, Output, ReadPath, RequestId, Value};
 
+use crate::client::{ClientName, workload_number};
+
 /// A flag bit that marks a time as an event's position in the history instead of a timestamp. It is
 /// set on every time in a history that was read from a file without timestamps.
 pub const UNTIMED_FLAG: u64 = 1 << 63;
@@ -16,7 +18,7 @@ const ATTEMPT_BITS: u32 = 12;
 const NUMBER_BITS: u32 = 28;
 
 /// Identifies a client operation. It is displayed as `c2.5`, meaning the fifth operation of client
-/// 2.
+/// 2. An operation of the system's own workload is displayed as `w2.5`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct OpId {
     /// The client that issued the operation. In a simulation, client 0 is the nemesis.
@@ -26,6 +28,13 @@ pub struct OpId {
 }
 
 impl OpId {
+    /// Returns whether the system's own workload has issued the operation, and not a built-in client.
+    #[inline]
+    #[must_use]
+    pub fn is_from_workload(self) -> bool {
+        workload_number(self.client).is_some()
+    }
+
     /// Extracts the operation ID from a request ID. From high to low bits, a request ID holds the
     /// client (24 bits), the operation number (28 bits) and the attempt (12 bits).
     #[must_use]
@@ -57,7 +66,7 @@ impl OpId {
 
 impl fmt::Display for OpId {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "c{}.{}", self.client, self.number)
+        write!(f, "{}.{}", ClientName(self.client), self.number)
     }
 }
 

@@ -5,7 +5,7 @@
 //! failing run is saved, its random faults are replaced by an explicit list.
 //!
 //! ```toml
-//! squall-case = "1.4"
+//! squall-case = "1.5"
 //! title = "A partitioned follower serves a stale read"
 //! expect = { verdict = "fail", signatures = ["linearizable/stale-read"] }
 //! seed = 3
@@ -47,7 +47,7 @@ use crate::syntax::quantity::write_seed;
 
 /// The version of the case format that is written. The parser accepts any version with the same
 /// major number.
-pub const CASE_VERSION: &str = "1.4";
+pub const CASE_VERSION: &str = "1.5";
 
 /// A saved run: a scenario, a seed and the expected verdict.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -99,7 +99,10 @@ pub const DIAGNOSTIC_CODES: &[(&str, &str)] = &[
              `cluster.tiers`.",
     ),
     ("S024", "A list or table that requires at least one item is empty."),
-    ("S025", "A client does not exist.\nClients are numbered from 1 to `cluster.clients`."),
+    (
+        "S025",
+        "A client does not exist.\nClients are numbered from 1 to `cluster.clients`. A fault on links can also name a client of a workload, such as `w1`.",
+    ),
     (
         "S026",
         "A --set flag cannot be applied.\nThe syntax is `--set key.path=value`, as in \

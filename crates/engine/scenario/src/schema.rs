@@ -170,7 +170,7 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
         "events": int(0, MAX_INT_OPTION),
     };
     let case_properties = properties! {
-        /// The version of the case format: "1.4".
+        /// The version of the case format: "1.5".
         "squall-case": matching("^1\\.[0-9]+$"),
         /// A one-sentence summary of the behavior that the case demonstrates.
         "title": text(),
@@ -243,7 +243,7 @@ fn definitions() -> Value {
     let tier = format!("tier:{}", crate::tier::NAME_PATTERN);
     let targets = format!("leader|follower|any|all|non-voter|subject|peer|{tier}");
     let member =
-        &format!("^(leader|follower|any|rest|non-voter|subject|peer|{tier}|[nc][1-9][0-9]*)$");
+        &format!("^(leader|follower|any|rest|non-voter|subject|peer|{tier}|[ncw][1-9][0-9]*)$");
     let nonempty = |item| json!({ "type": "array", "minItems": 1, "items": item });
     let fraction = json!({ "type": "number", "minimum": 0, "maximum": 1 });
     let shapes = [
@@ -276,8 +276,8 @@ fn definitions() -> Value {
         /// triggered fault, "subject" is the node at which the event occurred, and "peer" is the
         /// other node that it involves. "tier:NAME" is a node of one of `cluster.tiers`.
         "target": matching(&format!("^({targets}|n[1-9][0-9]*)$")),
-        /// A client name, a node name, or a target such as "leader" or "subject".
-        "endpoint": matching(&format!("^({targets}|operator|[nc][1-9][0-9]*)$")),
+        /// A client name such as "c1" or "w1", a node name, or a target such as "leader" or "subject".
+        "endpoint": matching(&format!("^({targets}|operator|[ncw][1-9][0-9]*)$")),
         /// Groups of nodes, roles and clients; `rest` is all other nodes. Selects the links between
         /// different groups, and every link between a node that is in no group and another node.
         "groups": nonempty(one_or_more(matching(member))),

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use serde_json::{Value as Json, json};
+use squall_history::client::MAX_WORKLOAD_CLIENTS;
 use squall_history::json::decode_hex;
 use squall_system::options::{MILLISECOND, OptionKind, Ppm, SECOND};
 use squall_system::{Model, Nanos, NodeId, Op, OpKind, ReadMode, model, options};
@@ -108,9 +109,13 @@ section! {
         /// the write as failed and starts its next operation. This exposes a node that refuses a
         /// write and applies it anyway, which a retry would hide.
         pub retry_refused: bool = true, OptionKind::Flag, if changed;
-        /// Whether the `workload` in a server's description runs beside the clients. If not, neither
-        /// does its `check`. It always runs if the server has no other clients.
+        /// Whether the system's own workload runs alongside the clients: the function given to
+        /// `Sut::with_workload`, or the `workload` and `check` in a server's description. A server's
+        /// always runs if it has no other clients.
         pub external: bool = true, OptionKind::Flag, if changed;
+        /// The number of clients of the function given to `Sut::with_workload`, named `w1`, `w2` and so
+        /// on. Squall sets this key, so that a case or a trace records whether it needs that workload.
+        pub external_clients: u64 = 0, OptionKind::Int(0, MAX_WORKLOAD_CLIENTS), if changed;
         /// How long a client waits for a response before it tries another node.
         pub attempt_timeout: Nanos = 500 * MILLISECOND, OptionKind::Duration(MILLISECOND);
         /// How long a client keeps retrying an operation. After that, the outcome of a write that
@@ -119,6 +124,15 @@ section! {
     } and {
         /// Scripted operations. If the list is not empty, it replaces the random workload.
         pub script: Vec<ScriptedOp> = Vec::new();
+    }
+}
+
+impl Workload {
+    /// Returns whether a run should include the function given to `Sut::with_workload`.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn has_external_clients(&self) -> bool {
+        self.external && self.external_clients > 0
     }
 }
 

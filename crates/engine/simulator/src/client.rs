@@ -13,6 +13,7 @@
 //! and the nodes' leader hints: they try every node in turn, with growing patience.
 
 mod attempts;
+mod calls;
 mod load;
 mod required;
 
@@ -29,9 +30,10 @@ use crate::recorder::conditions::Action;
 use crate::recorder::missed::MissReason;
 use crate::workload::WorkloadGenerator;
 use crate::world::{ScheduledEvent, World};
-use attempts::{Timeouts, pick_node};
+use attempts::pick_node;
 use required::{Failure, SteadyWrites};
 
+pub(crate) use calls::Caller;
 pub(crate) use load::LoadOverride;
 pub(crate) use required::{ReplicaOp, ReplicaResult};
 
@@ -105,6 +107,8 @@ pub(crate) struct Client {
     /// The operations to try at particular replicas. The first may be in flight.
     replica_ops: VecDeque<ReplicaOp>,
     replica_results: Vec<ReplicaResult>,
+    /// The outcome of a workload's call and the event that has recorded it, until the [`Caller`] takes them.
+    returned: Option<(Outcome, u64)>,
 }
 
 /// The reason for each node's refusal, or a word for another unsuccessful attempt.
@@ -190,6 +194,7 @@ impl Client {
             last_failure: None,
             replica_ops: VecDeque::new(),
             replica_results: Vec::new(),
+            returned: None,
         }
     }
 
@@ -304,7 +309,7 @@ impl Client {
             Some(Pause::Fixed(pause)) if self.last_failure.is_none() => {
                 now + self.steady_writes.map_or(pause, |writes| writes.pause)
             }
-            Some(Pause::Fixed(_) | Pause::Backoff) => now + Timeouts::of(world).backoff,
+            Some(Pause::Fixed(_) | Pause::Backoff) => now + self.timeouts(world).backoff,
         };
         self.sleep_until(world, at);
     }
@@ -356,16 +361,22 @@ impl Client {
 
     /// Starts the next operation, if there is one.
     fn begin_operation(&mut self, world: &mut World<'_>) {
-        let deadline = world.now() + Timeouts::of(world).operation;
-        let Some(NextOp { op, key, to }) = self.next_operation(world) else { return };
+        let Some(next) = self.next_operation(world) else { return };
+        let replica = self.replica_ops.front().map(|request| request.node);
+        let trigger = self.script_index.map(|index| world.cause_of(Action::StartOperation(index)));
+        self.invoke(world, next, replica, trigger.unwrap_or(Event::NO_CAUSE));
+    }
+
+    /// Starts an operation. If only one `replica` may serve it, it gets a single attempt.
+    fn invoke(&mut self, world: &mut World<'_>, next: NextOp, replica: Option<NodeId>, cause: u64) {
+        let NextOp { op, key, to } = next;
+        let deadline = world.now() + self.timeouts(world).operation;
 
         self.number += 1;
         self.invoked_at = Some(world.now());
         let id = OpId { client: self.id, number: self.number };
 
         // Record the invocation, which adds the operation to the history.
-        let trigger = self.script_index.map(|index| world.cause_of(Action::StartOperation(index)));
-        let cause = trigger.unwrap_or(Event::NO_CAUSE);
         let cause = world.record(cause, EventKind::Invoke { id, op: Box::new(op.clone()) });
 
         // Make the first attempt.
@@ -377,7 +388,7 @@ impl Client {
             deadline,
             attempt: 0,
             is_required: !self.runs_workload(),
-            replica: self.replica_ops.front().map(|request| request.node),
+            replica,
             replies: Replies::new(),
             ambiguous: false,
             waiting_for: WaitingFor::Reply,
@@ -396,6 +407,13 @@ impl Client {
         // A request with an unknown outcome may still be applied, so later ones need a new session.
         if matches!(outcome, Outcome::Unknown(_)) {
             self.session = None;
+        }
+
+        // Only a workload judges the outcomes of its own calls.
+        if id.is_from_workload() {
+            let returned = EventKind::Return { id, outcome: Box::new(outcome.clone()), node: from };
+            self.returned = Some((outcome, world.record(cause, returned)));
+            return;
         }
 
         // Count the outcome toward the requirements or the workload's statistics.
@@ -427,11 +445,14 @@ impl Client {
     /// Gives the operation in flight one more attempt's worth of time, now that the conditions are
     /// ideal.
     pub(crate) fn wind_down(&mut self, world: &mut World<'_>) {
-        let (Some(operation), Some(timeout)) = (&mut self.operation, world.phases.ideal_timeout)
-        else {
-            return;
-        };
+        if let Some(timeout) = world.phases.ideal_timeout {
+            self.limit_operation(world, timeout);
+        }
+    }
 
+    /// Gives the operation in flight at most `timeout` more nanoseconds.
+    fn limit_operation(&mut self, world: &mut World<'_>, timeout: Nanos) {
+        let Some(operation) = &mut self.operation else { return };
         operation.deadline = operation.deadline.min(world.now() + timeout);
         let at = self.wake_at.min(operation.deadline);
         self.sleep_until(world, at);

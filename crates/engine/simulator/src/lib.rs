@@ -27,6 +27,7 @@ mod client;
 mod cluster;
 mod erased;
 mod examine;
+pub mod external;
 mod ideal;
 mod links;
 mod nemesis;
@@ -52,7 +53,9 @@ pub use provisional::Provisional;
 pub use recorder::checks::{all_checks, all_signatures, check_events};
 pub use recorder::counters::Counters;
 pub use recorder::missed::{MissedFault, MissedOperation};
-pub use run::{RunDivergence, first_divergence, simulate, simulate_with_operator};
+pub use run::{
+    RunDivergence, first_divergence, simulate, simulate_with_operator, simulate_with_workload,
+};
 pub use squall_checker::exit;
 pub use squall_checker::liveness::{
     Availability, Liveness, LivenessNote, Outage, is_permanent_refusal,

@@ -5,13 +5,14 @@ use std::collections::BTreeSet;
 use squall_environment::network::FIRST_CLIENT_ADDRESS;
 use squall_environment::partition::DirectedLink;
 use squall_environment::{KeyedRng, RngStream, StreamKey, partition};
+use squall_history::client::{client_in_slot, slot};
 use squall_scenario::{Endpoint, FaultTarget, LinkGroup, LinkSelector};
 use squall_system::{NodeId, NodeSet};
 use squall_trace::FaultDetail;
 
 /// Returns a client's network address. Client addresses are higher than all node IDs.
 pub(crate) fn client_endpoint(client: u64) -> u64 {
-    FIRST_CLIENT_ADDRESS + client
+    FIRST_CLIENT_ADDRESS + slot(client)
 }
 
 /// Returns the nodes in a random order.
@@ -255,7 +256,7 @@ fn with_links(detail: FaultDetail, all_links: &[DirectedLink]) -> FaultDetail {
     }
 
     let name = |address: u64| match address.checked_sub(FIRST_CLIENT_ADDRESS) {
-        Some(client) => Endpoint::Client(client).to_string(),
+        Some(slot) => Endpoint::Client(client_in_slot(slot)).to_string(),
         None => format!("n{address}"),
     };
     let names = client_links.iter().map(|&(from, to)| format!("{}>{}", name(from), name(to)));

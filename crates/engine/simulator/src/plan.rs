@@ -77,12 +77,16 @@ pub fn build_plan(scenario: &Scenario, seed: u64) -> Plan {
     // values as `harsh`, and half of all seeds choose only among those.
     let rng = KeyedRng::new(seed);
     let is_harsh = rng.stream(HARSHNESS).uniform_below(2) == 0;
-    let (scenario, sampled) = scenario.resolve_sampled_options(|entry, choices| {
+    let external_clients = scenario.workload.external_clients;
+    let (mut scenario, sampled) = scenario.resolve_sampled_options(|entry, choices| {
         let harsh = scenario.draws[entry].harsh;
         let first = if is_harsh && harsh > 0 { choices - harsh } else { 0 };
         let mut stream = rng.stream(StreamKey::Swarm(entry as u64));
         first + stream.uniform_below((choices - first) as u64) as usize
     });
+
+    // A seed that draws the whole `[workload]` table still runs the system's own workload.
+    scenario.workload.external_clients = external_clients;
 
     // Take the scripted faults, and add those of each `[[swarm]]` entry that this seed enables. `knobs`
     // records the choices, so that a report can show them.

@@ -282,7 +282,7 @@ pub fn check_stored_event(event: &Event) -> Result<(), String> {
     let bounds = Bounds { nodes: NodeSet::MAX, events: event.seq };
     let place = event.kind.name();
     let subject = event.kind.subject();
-    if let Some(op) = subject.op.filter(|op| op.client > MAX_CLIENT) {
+    if let Some(op) = subject.op.filter(|op| op.client > MAX_CLIENT && !op.is_from_workload()) {
         return Err(format!("{place} names the client c{}, which doesn't exist", op.client));
     }
 

@@ -322,6 +322,7 @@ fn explore(search: &mut Search<'_>) {
         times::truncate(search);
     }
     certain::remove_late_steps(search);
+    settings::remove_workload(search);
     if search.best.size.faults * search.best.size.events <= DDMIN_EVENTS {
         ddmin::faults(search);
     }

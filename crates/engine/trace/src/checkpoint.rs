@@ -9,8 +9,8 @@ use squall_system::diagnostics::{Level, LogRecord};
 use squall_system::{MessageKind, Nanos, NodeId};
 
 use crate::codec::{
-    Codec, Counts, Flatten, Hex, HostFacts, KindTable as _, MaybeName, MaybeText, Name, Node,
-    NonEmptyText, Number, Text, fields, first,
+    Codec, Counts, Flatten, Hex, HostFacts, KindTable as _, MaybeName, MaybeText, Name,
+    NonEmptyText, Number, Source, Text, fields, first,
 };
 use crate::event::{Event, EventKind};
 use crate::json::Line;
@@ -35,8 +35,8 @@ events! {
             events: u64 = Number,
             /// The virtual time, in nanoseconds.
             at: Nanos = Number("t"),
-            /// The node that logged the line.
-            node: NodeId = Node,
+            /// The node that logged the line, or the workload.
+            node: NodeId = Source,
             /// The severity.
             level: Level = Name,
             /// The source of the line, usually a module path.

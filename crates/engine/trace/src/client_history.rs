@@ -12,9 +12,10 @@ use crate::read::{TraceError, open_trace};
 const VALUE_COPIES: u64 = 3;
 
 /// Adds `event` to `history` if it is the invocation or completion of a client operation, and
-/// ignores it otherwise.
+/// ignores it otherwise. The calls of a workload are left out, because only the workload can judge them.
 pub fn add_to_history(history: &mut HistoryBuilder, event: &Event) {
     match &event.kind {
+        EventKind::Invoke { id, .. } | EventKind::Return { id, .. } if id.is_from_workload() => {}
         EventKind::Invoke { id, op } => history.invoke(*id, op, event.seq, event.at),
         EventKind::Return { id, outcome, .. } => {
             history.complete(*id, outcome, event.seq, event.at)
@@ -61,6 +62,7 @@ fn history_from_trace(
     let mut builder = HistoryBuilder::new();
     let mut first_unknown = None;
     let mut unknown_count = 0;
+    let mut workload_calls = 0;
     let mut memory = 0;
     for line in &mut reader {
         let line = line.map_err(wrong)?;
@@ -75,6 +77,9 @@ fn history_from_trace(
                 return Ok(None);
             }
             add_to_history(&mut builder, &event);
+            if matches!(event.kind, EventKind::Invoke { id, .. } if id.is_from_workload()) {
+                workload_calls += 1;
+            }
         }
     }
 
@@ -85,5 +90,6 @@ fn history_from_trace(
 
     let mut found = ImportedHistory::from_recorded(builder.finish(), HistoryFormat::Trace);
     found.unknown_lines = first_unknown.map(|first| first.describe_all(unknown_count));
+    found.workload_calls = workload_calls;
     found.resolve_initial_value(hints).map(Some)
 }

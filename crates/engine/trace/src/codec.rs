@@ -21,10 +21,10 @@ use squall_system::{
 use crate::json::LineSchema;
 use crate::json::{
     ClientText, Data, DigestText, FLAT, FaultText, Line, LinkText, MessageText, NodeList, NodeText,
-    OpText, Word, present, read,
+    OpText, SourceText, Word, present, read,
 };
 use crate::signature::Signature;
-use crate::subject::{EventSubject, FaultId, MessageId};
+use crate::subject::{EventSubject, FaultId, MessageId, WORKLOAD};
 use crate::violation::{Status, Violation};
 
 /// Stores a field of type `T` in a line under a key.
@@ -125,7 +125,7 @@ macro_rules! markers {
 
 markers!(Number Flag Term Index Hex Text Name NameText Node Peer Nodes FaultRef OpRef ClientOp Request);
 markers!(OpList KindList Texts Variations GroupList LinkList LogEntries Counts Flatten Nested);
-markers!(Sent SentTo Received MessageType SummaryFields OpFields AdminFields ViolationFields Facts);
+markers!(Source Sent SentTo Received MessageType SummaryFields OpFields AdminFields ViolationFields Facts);
 
 /// A string type that a field may have.
 pub(crate) trait StringType: AsRef<str> + From<String> {}
@@ -151,6 +151,10 @@ codecs! {
     }
     for Node: NodeId => NodeText {
         |id| NodeText(*id), |wire| wire.0, subject: |about| about.node = Some(*id)
+    }
+    for Source: NodeId => SourceText {
+        |id| SourceText(*id), |wire| wire.0,
+        subject: |about| about.node = Some(*id).filter(|id| *id != WORKLOAD)
     }
     for Peer: NodeId => NodeText { |id| NodeText(*id), |wire| wire.0 }
     for Nodes: NodeSet => NodeList { |nodes| NodeList(*nodes), |wire| wire.0 }
@@ -253,6 +257,7 @@ pub(crate) type DeclaredText = Unhashed<NonDefault<Text>>;
 pub(crate) type DeclaredNumber = Unhashed<MaybeNumber>;
 pub(crate) type DeclaredFlag = Unhashed<NonDefault<Flag>>;
 pub(crate) type MaybeNode = NonDefault<Node>;
+pub(crate) type MaybeSource = NonDefault<Source>;
 pub(crate) type MaybePeer = NonDefault<Peer>;
 pub(crate) type NonEmptyNodes = NonDefault<Nodes>;
 pub(crate) type MaybeFault = Maybe<FaultRef>;

@@ -18,10 +18,11 @@ use squall_system::{
 use crate::codec::{
     AdminFields, Annotation, ClientOp, Codec, DeclaredFlag, DeclaredKinds, DeclaredNumber,
     DeclaredText, ErrorText, Fault, Flag, Flatten, Hex, HostTexts, KindTable, LogEntries,
-    MaybeErrorText, MaybeFault, MaybeFlag, MaybeName, MaybeNode, MaybeNumber, MaybePeer, MaybeText,
-    MessageType, Name, NativeName, Nested, Node, NonEmptyNodes, NonEmptyText, Number,
-    OpAnnotations, OpFields, OpRef, Peer, Received, ReportedHex, ReportedTerm, Request, Sent,
-    SentTo, SummaryFields, Text, Texts, Variations, ViolationFields, fields, first,
+    MaybeErrorText, MaybeFault, MaybeFlag, MaybeName, MaybeNode, MaybeNumber, MaybePeer,
+    MaybeSource, MaybeText, MessageType, Name, NativeName, Nested, Node, NonEmptyNodes,
+    NonEmptyText, Number, OpAnnotations, OpFields, OpRef, Peer, Received, ReportedHex,
+    ReportedTerm, Request, Sent, SentTo, SummaryFields, Text, Texts, Variations, ViolationFields,
+    fields, first,
 };
 use crate::exemption::AppliedExemption;
 use crate::fault::{FaultDetail, FaultKind};
@@ -315,8 +316,8 @@ events! {
         },
         /// An `always!` assertion in application code fails, which fails the run.
         AssertionFailed "app.assertion-failed" {
-            /// The node that evaluated the condition. Absent for the operator's machine.
-            node: NodeId = MaybeNode,
+            /// The node that evaluated the condition, or the workload. Absent for the operator's machine.
+            node: NodeId = MaybeSource,
             /// The name of the assertion.
             name: CowStr = Text,
             /// The failure message.
@@ -325,8 +326,8 @@ events! {
         /// A `sometimes!` condition in application code is evaluated for the first time, or
         /// evaluates to true.
         Sometimes "app.sometimes" {
-            /// The node that evaluated the condition. Absent for the operator's machine.
-            node: NodeId = MaybeNode,
+            /// The node that evaluated the condition, or the workload. Absent for the operator's machine.
+            node: NodeId = MaybeSource,
             /// The name of the coverage point.
             name: CowStr = Text,
             /// The value of the condition.

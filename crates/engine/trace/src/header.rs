@@ -15,16 +15,17 @@ use crate::hash::format_hash;
 use crate::json::{ClientText, FLAT, Line, NodeText, read};
 
 /// The trace format version that this build writes.
-pub const TRACE_VERSION: &str = "9.0";
+pub const TRACE_VERSION: &str = "10.0";
 
 /// Returns whether this build reads traces of a format `version`. A higher minor version only adds
 /// to the format, so the reader can keep what it doesn't know.
 ///
-/// Version 8 only differs in the large integers of its header, which are plain numbers. Version 7 has
+/// Version 9 only lacks the names of a workload and its clients, such as `w1`. Version 8 also
+/// differs in the large integers of its header, which are plain numbers. Version 7 has
 /// the same lines, but its events name a fault after its position in the plan. They are
 /// shown as they were recorded, because that run's filters and assertions also used those names.
 pub(crate) fn is_readable_version(version: &str) -> bool {
-    matches!(version.split_once('.'), Some(("7" | "8" | "9", _)))
+    matches!(version.split_once('.'), Some(("7" | "8" | "9" | "10", _)))
 }
 
 /// The largest integer that every JSON tool preserves.
@@ -65,7 +66,7 @@ pub struct TraceHeader {
     pub injected_bug: Option<String>,
     /// The number of nodes, including those that may join later. They are numbered from `n1`.
     pub nodes: u64,
-    /// The number of clients. They are numbered from `c1`.
+    /// The number of built-in clients. They are numbered from `c1`.
     pub clients: u64,
     /// The seed from which all random choices are derived.
     pub seed: u64,
@@ -185,7 +186,7 @@ struct Plan {
 struct Cluster {
     /// All nodes, including those that may join later.
     nodes: Vec<NodeText>,
-    /// All clients.
+    /// The built-in clients. The scenario's `workload.external-clients` counts a workload's clients.
     clients: Vec<ClientText>,
 }
 

@@ -11,11 +11,11 @@ use schemars::{JsonSchema, Schema, SchemaGenerator, json_schema};
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 use serde_json::{Value, json};
-use squall_history::OpId;
 use squall_history::line::{parse_op_id, parse_prefixed_number};
+use squall_history::{ClientName, OpId};
 use squall_system::{Named, NodeId, NodeSet};
 
-use crate::subject::{FaultId, MessageId};
+use crate::subject::{FaultId, MessageId, SourceName};
 
 /// The key of a struct whose fields are stored directly in the line.
 pub(crate) const FLAT: &str = "";
@@ -92,14 +92,14 @@ pub(crate) fn description(about: &str) -> Value {
 /// error messages, a format and a parser.
 macro_rules! strings {
     ($($Name:ident($Type:ty): $pattern:literal, $expected:literal,
-        |$value:pat_param| $format:literal, |$text:ident| $parse:expr;)*) => {$(
+        |$value:pat_param| $format:literal $(with $shown:expr)?, |$text:ident| $parse:expr;)*) => {$(
         #[derive(Clone, Copy, Debug, Hash)]
         pub(crate) struct $Name(pub(crate) $Type);
 
         impl Serialize for $Name {
             fn serialize<S: Serializer>(&self, serializer: S) -> Result<S::Ok, S::Error> {
                 let $value = self.0;
-                serializer.collect_str(&format_args!($format))
+                serializer.collect_str(&format_args!($format $(, $shown)?))
             }
         }
 
@@ -124,11 +124,13 @@ macro_rules! strings {
 strings! {
     NodeText(NodeId): "^n[0-9]+$", "a node like \"n1\"",
         |id| "n{id}", |text| parse_prefixed_number(text, 'n');
-    ClientText(u64): "^c[0-9]+$", "a client like \"c1\"",
-        |id| "c{id}", |text| parse_prefixed_number(text, 'c');
+    SourceText(NodeId): "^(n[0-9]+|workload)$", "a node like \"n1\"",
+        |id| "{}" with SourceName(id), |text| SourceName::parse(text);
+    ClientText(u64): "^[cw][0-9]+$", "a client like \"c1\"",
+        |id| "{}" with ClientName(id), |text| ClientName::parse(text);
     FaultText(FaultId): ".", "a fault like \"f1\"",
         |id| "{id}", |text| (!text.is_empty()).then(|| FaultId::new(text));
-    OpText(OpId): "^c[0-9]+\\.[0-9]+$", "an operation ID like \"c2.5\"",
+    OpText(OpId): "^[cw][0-9]+\\.[0-9]+$", "an operation ID like \"c2.5\"",
         |id| "{id}", |text| parse_op_id(text);
     MessageText(MessageId): "^n[0-9]+>n[0-9]+#[0-9]+$", "a message ID like \"n1>n3#88\"",
         |id| "{id}", |text| MessageId::parse(text);

@@ -39,8 +39,8 @@ use std::cell::OnceCell;
 use std::collections::BTreeSet;
 use std::sync::LazyLock;
 
-use squall_history::OpId;
 use squall_history::line::{parse_op_id, parse_prefixed_number};
+use squall_history::{ClientName, OpId};
 use squall_system::diagnostics::LogRecord;
 use squall_system::{EntryKind, MessageKind, MessageName, Named, RaftEvent, RaftTerm, Role};
 
@@ -369,7 +369,7 @@ fn parse_predicate(word: &str) -> Result<Predicate, String> {
         "to" => parse_prefixed_number(value, 'n')
             .map(Predicate::To)
             .ok_or(expected("a node, as in `to:n3`")),
-        "client" => parse_prefixed_number(value, 'c')
+        "client" => ClientName::parse(value)
             .map(Predicate::Client)
             .ok_or(expected("a client, as in `client:c2`")),
         "op" => parse_op_id(value)

@@ -625,7 +625,7 @@ mod tests {
         assert_eq!(recording.footer, Some(footer(&events)));
         let text = String::from_utf8(bytes).expect("traces are UTF-8");
         assert_eq!(text.lines().count(), 1 + 2500 + 2 + 1);
-        assert!(text.starts_with(r#"{"squall":"trace","v":"9.0","run":""#));
+        assert!(text.starts_with(r#"{"squall":"trace","v":"10.0","run":""#));
     }
 
     #[test]
@@ -797,7 +797,7 @@ mod tests {
     #[test]
     fn non_trace_files_get_specific_errors() {
         let bytes = written(&ticks(1));
-        let other = change(&bytes, r#""v":"9.0""#, r#""v":"2.0""#);
+        let other = change(&bytes, r#""v":"10.0""#, r#""v":"2.0""#);
         assert_eq!(
             single_error(&other),
             "line 1: unsupported trace version 2.0; this build writes version 9.0. Open the trace \

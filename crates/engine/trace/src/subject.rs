@@ -7,6 +7,29 @@ use squall_history::OpId;
 use squall_history::line::{parse_canonical_number, parse_prefixed_number};
 use squall_system::{MessageKind, NodeId, hash_name};
 
+/// The ID that takes the place of a node's in the assertions, coverage points and log records of a
+/// system's own workload.
+pub const WORKLOAD: NodeId = NodeId::MAX;
+
+/// The ID of a node or of the [`WORKLOAD`], which is displayed as `n2` or `workload`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct SourceName(pub NodeId);
+
+impl SourceName {
+    pub(crate) fn parse(text: &str) -> Option<NodeId> {
+        if text == "workload" { Some(WORKLOAD) } else { parse_prefixed_number(text, 'n') }
+    }
+}
+
+impl fmt::Display for SourceName {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self.0 {
+            WORKLOAD => f.pad("workload"),
+            node => f.pad(&format!("n{node}")),
+        }
+    }
+}
+
 /// The ID of a fault, as its scenario and the run's plan give it: `f2`, or a name such as `add-n6`.
 ///
 /// The text is stored inline, so that events can be copied. Shorter IDs sort first, which puts `f2`

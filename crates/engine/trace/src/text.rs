@@ -5,7 +5,7 @@
 
 use std::fmt::{self, Write as _};
 
-use squall_history::{OpId, Outcome};
+use squall_history::{ClientName, OpId, Outcome};
 use squall_system::diagnostics::LogRecord;
 use squall_system::{
     AdminRequest, ConfChange, ConfTransition, DiskError, EffectKind, MessageKind, MessageSummary,
@@ -16,7 +16,7 @@ use crate::Moment;
 use crate::codec::action_name;
 use crate::event::{CrashKind, DiskContents, DropReason, Event, EventKind, Phase};
 use crate::fault::{FaultDetail, FaultKind, FaultParameter};
-use crate::subject::{EventSubject, FaultId, NO_FAULT};
+use crate::subject::{EventSubject, FaultId, NO_FAULT, SourceName, WORKLOAD};
 
 const SECOND: Nanos = 1_000_000_000;
 
@@ -81,7 +81,7 @@ pub fn format_log_line(record: &LogRecord) -> String {
     let LogRecord { turn, level, target, message } = record;
     let time = format_column_time(turn.at);
     let level = level.name().to_ascii_uppercase();
-    let line = format!("{time} n{:<2} {level:<5} {target}: {message}", turn.node);
+    let line = format!("{time} {:<3} {level:<5} {target}: {message}", SourceName(turn.node));
     line.trim_end().lines().map(escape_controls).collect::<Vec<_>>().join("\n    ")
 }
 
@@ -116,6 +116,11 @@ pub fn actor_name(kind: &EventKind) -> String {
         ) => "--".into(),
         (_, EventSubject { node: Some(node), .. }) => format!("n{node}"),
         (
+            EventKind::AssertionFailed { node: WORKLOAD, .. }
+            | EventKind::Sometimes { node: WORKLOAD, .. },
+            _,
+        ) => SourceName(WORKLOAD).to_string(),
+        (
             EventKind::Log { .. }
             | EventKind::ProgramStart { .. }
             | EventKind::ProgramExit { .. }
@@ -123,7 +128,7 @@ pub fn actor_name(kind: &EventKind) -> String {
             | EventKind::Sometimes { .. },
             _,
         ) => "op".into(),
-        (_, EventSubject { op: Some(op), .. }) => format!("c{}", op.client),
+        (_, EventSubject { op: Some(op), .. }) => ClientName(op.client).to_string(),
         _ => "--".into(),
     }
 }

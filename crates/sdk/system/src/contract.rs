@@ -83,6 +83,9 @@ pub struct Contract {
     /// Internal to Squall: whether `squall-kit` supplies the node's log, store and replies.
     #[doc(hidden)]
     pub uses_kit: bool,
+    /// Internal to Squall: the number of clients that the system's own workload has, or 0.
+    #[doc(hidden)]
+    pub workload_clients: u64,
     /// Internal to Squall, and only set for a server binary.
     #[doc(hidden)]
     pub server: ServerContract,
@@ -304,6 +307,7 @@ impl Contract {
         variations: RaftVariation::DEFAULT,
         disabled_rules: &[],
         uses_kit: false,
+        workload_clients: 0,
         server: ServerContract::NONE,
         _non_exhaustive: (),
     };

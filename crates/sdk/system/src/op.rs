@@ -39,7 +39,8 @@ pub enum Op {
         /// The bytes to append.
         value: Value,
     },
-    /// Invokes an operation of a [`Model`] on the object stored under the key.
+    /// Invokes an operation on the object stored under the key. A [`Model`] defines the operation,
+    /// unless it is a request of [your own workload](Op::call).
     Call {
         /// The key that identifies the object.
         key: Key,
@@ -148,6 +149,16 @@ impl Op {
             Op::Call { call, .. } => ModelCall::parse(call),
             _ => None,
         }
+    }
+
+    /// Creates a call that no model defines, for a workload of your own. `key` names the object that
+    /// the call is about, and `call` may have any format.
+    ///
+    /// A node answers with [`Output::Value`]. Clients treat the call as a write, so they never repeat it
+    /// without a session once it may have taken effect.
+    #[must_use]
+    pub fn call(key: impl Into<Key>, call: impl Into<Value>) -> Op {
+        OpKind::Call.to_op(key.into(), None, call.into())
     }
 
     /// Creates a call to the object at `key`. `call` is the call's name followed by its argument,

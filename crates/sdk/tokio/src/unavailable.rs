@@ -22,6 +22,10 @@ impl Process {
 
     pub(crate) fn set_up(&self, _: DiskHandle) {}
 
+    pub(crate) fn started_at(&self) -> Nanos {
+        match self.never {}
+    }
+
     pub(crate) fn advance(&self, _: Nanos) {}
 
     pub(crate) fn is_waiting_for_disk(&self) -> bool {

@@ -106,13 +106,14 @@ class Page {
 
   /**
    * Returns the clients that get a lane. Except in the full view, these are only the ones in the
-   * violation.
+   * violation. A failure of the workload involves all of its clients.
    */
   clients() {
-    const { lanes, laneOf, steps } = this.run;
+    const { events, lanes, laneOf, steps } = this.run;
+    const isFromWorkload = steps.some(({ pos }) => events[pos].node === 'workload');
     const involved = new Set(steps.map(({ operation }) => laneOf.get(operation?.client)));
     const showsAll = this.view === 'all' || this.showsPoints || !steps.length;
-    const cited = lanes.filter((id) => involved.has(id));
+    const cited = lanes.filter((id) => involved.has(id) || (isFromWorkload && id.startsWith('w')));
     if (!showsAll) return cited;
     // Among many lanes, the evidence comes first, so that all of it is in view.
     return lanes.length > UNSHARED_LANES_MAX ? [...new Set([...cited, ...lanes])] : lanes;

@@ -47,8 +47,8 @@ const ID_TERMS = {
   node: [/^n\d+$/, 'a node, as in node:n1'],
   from: [/^n\d+$/, 'a node, as in from:n1'],
   to: [/^n\d+$/, 'a node, as in to:n3'],
-  client: [/^c\d+$/, 'a client, as in client:c2'],
-  op: [/^c\d+\.\d+$/, 'an operation ID, as in op:c2.4'],
+  client: [/^[cw]\d+$/, 'a client, as in client:c2'],
+  op: [/^[cw]\d+\.\d+$/, 'an operation ID, as in op:c2.4'],
   msg: [/^n\d+>n\d+#\d+$/, 'a message ID, as in msg:n1>n3#88'],
   fault: [/./, 'a fault ID, as in fault:f1'],
 };

@@ -216,7 +216,7 @@ const OPERATIONS_MAX = 6;
 function readSteps(run) {
   const { about: { violation }, events } = run;
   if (!violation) return [];
-  const named = violation.msg.match(/\bc\d+\.\d+\b/g) ?? [];
+  const named = violation.msg.match(/\b[cw]\d+\.\d+\b/g) ?? [];
   const isFew = violation.ops.length > 0 && violation.ops.length <= OPERATIONS_MAX;
   const ids = isFew ? violation.ops : [...new Set(named)].slice(0, OPERATIONS_MAX);
   const operations = ids.map((id) => run.operations.get(id)).filter(Boolean);

@@ -105,7 +105,7 @@ fn log_records(input: &ReportInput, kept: &[bool]) -> Value {
                 "after": count.saturating_sub(1),
                 "seq": record.turn.events,
                 "t": record.turn.at,
-                "node": format!("n{}", record.turn.node),
+                "node": squall_trace::SourceName(record.turn.node).to_string(),
                 "text": format!("{level} {}: {}", record.target, record.message),
             })
         }),
@@ -223,7 +223,7 @@ fn clients(events: &[Event]) -> Vec<String> {
         _ => None,
     });
     let ids: std::collections::BTreeSet<u64> = ids.collect();
-    ids.into_iter().map(|id| format!("c{id}")).collect()
+    ids.into_iter().map(|id| squall_history::ClientName(id).to_string()).collect()
 }
 
 /// Returns the log index on which the report centers its table of logs.

@@ -4,6 +4,7 @@
 //! hidden methods of [`Sut`](crate::Sut).
 
 pub mod built_in;
+pub(crate) mod client_faults;
 pub mod guard;
 pub mod logging;
 pub mod lookup;

@@ -132,7 +132,7 @@ impl ScenarioSource {
         )
         .map_err(Error::invalid_scenario)?;
 
-        scenario.add_declared_options(&contract.settings, contract.storage_methods);
+        sut.complete_scenario(&mut scenario, case.is_some());
         if !sut.meets_built_in_expectations() && is_built_in {
             built_in::relax_expectations(&mut scenario);
         }

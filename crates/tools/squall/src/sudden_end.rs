@@ -48,7 +48,11 @@ struct Run {
 }
 
 /// Simulates `plan` with `runner`, and reports its seed if the process ends meanwhile.
-pub(crate) fn watch(plan: &Plan, observer: &mut dyn FnMut(&Event), runner: &Runner) -> RunReport {
+pub(crate) fn watch(
+    plan: &Plan,
+    observer: &mut dyn FnMut(&Event),
+    runner: &Runner<'_>,
+) -> RunReport {
     /// Takes a run off the list, even if Squall itself panics.
     struct Listed(u64);
 

@@ -69,7 +69,11 @@ pub(crate) fn report_assertion(
     message: &str,
     violations: &mut ViolationLog,
 ) {
-    let actor = if node == 0 { "a program of the operator".to_owned() } else { format!("n{node}") };
+    let (actor, node) = match node {
+        0 => ("a program of the operator".to_owned(), 0),
+        squall_trace::WORKLOAD => ("the workload".to_owned(), 0),
+        _ => (format!("n{node}"), node),
+    };
     let message = format!("{actor} failed the assertion `{name}`: {message}");
     let found = Violation::new(Kind::Assertion, message).with_location(name);
     violations.add(found.with_events(&[(node, seq)]));

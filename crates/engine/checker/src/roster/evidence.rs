@@ -192,7 +192,9 @@ impl Evidence {
             EventKind::Launch { node, .. } => self.restart_evidence(seq, node),
 
             // Evidence ends the excuse.
-            EventKind::Invoke { id, ref op } => self.observe_invocation(id, !op.is_read()),
+            EventKind::Invoke { id, ref op } if !id.is_from_workload() => {
+                self.observe_invocation(id, !op.is_read())
+            }
             EventKind::Reply { node, request, result: ReplyKind::Ok, .. } => {
                 self.observe_answer(node);
                 self.observe_success(node, OpId::from_request_id(request), context.requests);
@@ -313,8 +315,9 @@ impl Evidence {
 
     /// Handles a successful reply of `node` to the request `id`.
     fn observe_success(&mut self, node: NodeId, id: OpId, requests: &Requests) {
-        // Client 0 requests membership changes, which a node may pass on before it has joined.
-        if id.client == 0 {
+        // Client 0 requests membership changes, which a node may pass on before it has joined. A
+        // workload's call may need neither the log nor the disk.
+        if id.client == 0 || id.is_from_workload() {
             return;
         }
         self.joining.remove(node);

@@ -109,6 +109,7 @@ impl Events {
             keyed,
             nemesis: self.nemesis,
             unknown_lines: None,
+            workload_calls: 0,
         }
     }
 }

@@ -5,6 +5,8 @@ use std::fmt;
 
 use serde_json::{Value as Json, json};
 use squall_environment::RngStream;
+use squall_history::ClientName;
+use squall_history::client::MAX_WORKLOAD_CLIENTS;
 use squall_system::{ClientId, NodeId, NodeSet};
 
 use crate::diagnostic::suggestion;
@@ -97,7 +99,7 @@ impl Endpoint {
         if matches!(&node.value, Value::String(name) if name == OPERATOR) {
             Some(Endpoint::Client(0))
         } else if is_client_name(node) {
-            reader.client(node).map(Endpoint::Client)
+            read_client(reader, node).map(Endpoint::Client)
         } else {
             FaultTarget::read_one(reader, node).map(Endpoint::Nodes)
         }
@@ -109,15 +111,27 @@ impl fmt::Display for Endpoint {
         match self {
             Endpoint::Nodes(target) => target.fmt(f),
             Endpoint::Client(0) => f.write_str(OPERATOR),
-            Endpoint::Client(id) => write!(f, "c{id}"),
+            Endpoint::Client(id) => ClientName(*id).fmt(f),
         }
     }
 }
 
-/// Returns `true` if the value has the form of a client name, such as `c2`.
+/// Returns `true` if the value has the form of a client name, such as `c2` or `w1`.
 fn is_client_name(node: &Node) -> bool {
     let Value::String(text) = &node.value else { return false };
-    text.strip_prefix('c').is_some_and(|number| number.parse::<u64>().is_ok())
+    text.strip_prefix(['c', 'w']).is_some_and(|number| number.parse::<u64>().is_ok())
+}
+
+/// Parses the name of a client. The size of a workload depends on the system, so its clients
+/// are only checked before a run.
+fn read_client(reader: &mut Reader, node: &Node) -> Option<ClientId> {
+    match &node.value {
+        Value::String(name) if name.starts_with('w') => ClientName::parse(name).or_else(|| {
+            let label = format!("expected a client from w1 to w{MAX_WORKLOAD_CLIENTS}");
+            reader.reject("S025", "this client does not exist", node.span, label)
+        }),
+        _ => reader.client(node),
+    }
 }
 
 /// The link selectors that take no parameters, such as `halves`.
@@ -423,7 +437,7 @@ pub(super) fn write_endpoints(shape: &LinkSelector, table: &mut Json) -> bool {
                 });
                 nodes
                     .chain(roles)
-                    .chain(group.clients.iter().map(|id| format!("c{id}")))
+                    .chain(group.clients.iter().map(|id| ClientName(*id).to_string()))
                     .collect::<Vec<_>>()
             };
             table["groups"] = groups.iter().map(names).collect();
@@ -470,9 +484,9 @@ fn add_member(
     seen: &mut BTreeSet<String>,
 ) -> Option<()> {
     let name = if is_client_name(node) {
-        let id = reader.client(node)?;
+        let id = read_client(reader, node)?;
         group.clients.push(id);
-        format!("client `c{id}`")
+        format!("client `{}`", ClientName(id))
     } else if matches!(&node.value, Value::String(text) if text == REST) {
         group.roles.push(FaultTarget::All);
         format!("`{REST}`")

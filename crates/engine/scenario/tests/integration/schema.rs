@@ -138,7 +138,7 @@ fn schema_maximums_match_parser() {
             count += 1;
         }
     }
-    assert_eq!(count, 24, "number of integer options");
+    assert_eq!(count, 25, "number of integer options");
 }
 
 #[test]

@@ -1,6 +1,7 @@
 //! The attempts at one operation: their targets, their timeouts, and when a retry is safe.
 
 use squall_history::Outcome;
+use squall_history::client::workload_number;
 use squall_scenario::Workload;
 use squall_system::{
     Nanos, NodeId, NodeSet, Output, ReadMode, ReadPath, Refusal, Reply, Request, RequestId,
@@ -11,6 +12,7 @@ use squall_trace::EventKind;
 use super::{Client, Instructions, Operation, StaleReads, WaitingFor, exempt_stale_reads};
 use crate::plan::contract::OPERATION;
 use crate::recorder::missed::MissReason;
+use crate::world::phase::Phase;
 use crate::world::{World, request_id, split_request_id};
 
 /// Under ideal conditions, the time without progress is divided among the nodes to get the timeout
@@ -58,7 +60,7 @@ impl Client {
         let id = operation.id;
         let attempt = operation.attempt;
         let cause = operation.cause;
-        let wake = (world.now() + Timeouts::of(world).attempt).min(operation.deadline);
+        let wake = operation.deadline.min(world.now() + self.timeouts(world).attempt);
 
         let cause = world.record(cause, EventKind::Attempt { id, to, attempt });
         let request_id = request_id(id.client, id.number, attempt);
@@ -70,17 +72,34 @@ impl Client {
     /// otherwise moves on to the next node in round-robin order.
     pub(super) fn choose_next_node(&mut self, world: &World<'_>, hint: NodeId) {
         let nodes = world.serving;
-        let preferred = &mut self.preferred_node;
+        let current = self.preferred_node;
         let is_usable =
-            nodes.contains(hint) && hint != *preferred && world.phases.ideal_timeout.is_none();
-        *preferred = if is_usable { hint } else { node_after(nodes, *preferred) };
+            nodes.contains(hint) && hint != current && world.phases.ideal_timeout.is_none();
+        self.preferred_node = if is_usable { hint } else { node_after(nodes, current) };
 
-        // After healing, skip the nodes that were left out.
-        let needs_healed = self.instructions.is_some_and(|rules| !rules.tries_unhealed_nodes);
         for _ in 0..nodes.len() {
-            if needs_healed && !world.phases.healed.contains(*preferred) {
-                *preferred = node_after(nodes, *preferred);
+            if !self.avoids(world, self.preferred_node) {
+                break;
             }
+            self.preferred_node = node_after(nodes, self.preferred_node);
+        }
+    }
+
+    /// Returns whether the client skips `node`, because healing has left it out.
+    pub(super) fn avoids(&self, world: &World<'_>, node: NodeId) -> bool {
+        let needs_healed = match self.instructions {
+            Some(rules) => !rules.tries_unhealed_nodes,
+            None => world.phases.phase().has_reached(Phase::Recovery),
+        };
+        needs_healed && !world.phases.healed.contains(node)
+    }
+
+    /// Returns the client's timeouts. A workload's client always uses the scenario's, because
+    /// they limit how long a call can wait.
+    pub(super) fn timeouts(&self, world: &World<'_>) -> Timeouts {
+        match world.phases.ideal_timeout {
+            Some(least) if workload_number(self.id).is_none() => Timeouts::ideal(world, least),
+            _ => Timeouts::of_scenario(world),
         }
     }
 
@@ -211,11 +230,15 @@ impl Client {
         }
 
         if !may_retry {
+            // A workload must learn that its only attempt was refused, and is no longer pending.
+            if self.operation().id.is_from_workload() {
+                self.operation().waiting_for = WaitingFor::Retry;
+            }
             return self.give_up(world, refusal.name());
         }
 
         // A generated write that was definitely refused fails, unless the workload retries those.
-        let at = world.now() + Timeouts::of(world).backoff;
+        let at = world.now() + self.timeouts(world).backoff;
         let is_generated = self.script.is_none() && self.runs_workload();
         let operation = self.operation();
         let is_refused_write =
@@ -310,16 +333,15 @@ pub(super) struct Timeouts {
 }
 
 impl Timeouts {
-    /// Returns the workload's timeouts or, under ideal conditions, timeouts that start at one
-    /// election timeout and grow with the time since the last progress. They leave enough time to
-    /// try every node repeatedly, and eventually outlast a slow leader.
-    pub(super) fn of(world: &World<'_>) -> Self {
-        let Some(least) = world.phases.ideal_timeout else {
-            let Workload { attempt_timeout, op_timeout, .. } = world.scenario().workload;
-            let backoff = world.backoff();
-            return Timeouts { attempt: attempt_timeout, operation: op_timeout, backoff };
-        };
+    fn of_scenario(world: &World<'_>) -> Self {
+        let Workload { attempt_timeout, op_timeout, .. } = world.scenario().workload;
+        Timeouts { attempt: attempt_timeout, operation: op_timeout, backoff: world.backoff() }
+    }
 
+    /// Returns the timeouts under ideal conditions, which start at `least` and grow with the time since
+    /// the last progress. They leave enough time to try every node repeatedly, and eventually outlast a
+    /// slow leader.
+    fn ideal(world: &World<'_>, least: Nanos) -> Self {
         // Each attempt gets a share of the time that has passed without progress.
         let turns = world.nodes().max(MIN_TURNS);
         let waited = world.deadline.waited(world.now());

@@ -3,7 +3,7 @@
 use std::fmt;
 
 use squall_checker::liveness::{Liveness, is_permanent_refusal};
-use squall_history::{OpId, Outcome};
+use squall_history::{ClientName, OpId, Outcome};
 use squall_scenario::{Scenario, Workload};
 use squall_system::{Nanos, NodeId, Op, ReadPath, Refusal};
 use squall_trace::Violation;
@@ -230,7 +230,7 @@ impl Client {
             (None, None) => Vec::new(),
         };
 
-        let mut message = format!("client c{} could not complete {problem}", self.id);
+        let mut message = format!("client {} could not complete {problem}", ClientName(self.id));
         if let Some(failure) = failure {
             message += &format!(" ({failure})");
         }

@@ -12,6 +12,7 @@ use std::borrow::Cow;
 use std::collections::BTreeMap;
 
 use squall_environment::LinkConditions;
+use squall_history::client::workload_number;
 use squall_scenario::{
     Disk, DiskFaultKind, DiskOptions, Fault, JoinAs, LargeValueOptions, Links, MemberChange,
     MemberChangeKind, Membership, ModelRef, OperationMix, Plan, Reconfigure, Restart, Scenario,
@@ -50,6 +51,9 @@ const RESOURCES: &str = "it does not ask for the `resources` check";
 const TRANSFER: &str = "it does not support leadership transfer";
 const APPLY: &str = "it does not report the Raft events `apply` and `snapshot_installed`";
 const NO_WRITES: &str = "no client writes";
+const NO_WORKLOAD: &str = "it has none";
+const WORKLOAD_IS_OFF: &str = "`workload.external` is false";
+const WORKLOAD_CLIENT: &str = "no workload with that client is running";
 
 /// The kinds of Raft event that together show how much of the log a node has applied.
 pub(crate) const APPLY_EVENTS: RaftEventKinds =
@@ -106,6 +110,7 @@ impl<'a> EffectivePlan<'a> {
 
         effective.restrict_environment(&plan.scenario);
         effective.restrict_workload(&plan.scenario.workload);
+        effective.restrict_external_workload(&plan.scenario.workload);
         effective.restrict_ending(&plan.scenario);
         for key in contract.settings.unsupported_settings(&effective.plan.scenario.node_settings())
         {
@@ -120,7 +125,7 @@ impl<'a> EffectivePlan<'a> {
         }
 
         for (index, planned) in plan.faults.iter().enumerate() {
-            match fault_support(planned, &contract) {
+            match fault_support(planned, &effective.contract) {
                 FaultSupport::Full => effective.drop_unsupported_changes(index),
                 FaultSupport::Partial(fault, reason) => {
                     effective.plan.to_mut().faults[index].fault = fault;
@@ -280,6 +285,19 @@ impl<'a> EffectivePlan<'a> {
         }
     }
 
+    /// Leaves the system's own workload out of the contract, unless the scenario has it too.
+    fn restrict_external_workload(&mut self, original: &Workload) {
+        if original.external_clients > 0 && !original.external {
+            self.record_unsupported("workload", WORKLOAD_IS_OFF);
+        } else if original.external_clients > 0 && self.contract.workload_clients == 0 {
+            self.record_unsupported("workload", NO_WORKLOAD);
+        }
+
+        if !original.has_external_clients() {
+            self.contract.workload_clients = 0;
+        }
+    }
+
     /// Removes unsupported operations from the workload's operation mix. Falls back to `put` if no
     /// operations remain.
     fn restrict_mix(&mut self, mut mix: OperationMix) {
@@ -384,6 +402,11 @@ fn fault_support(planned: &ScriptedFault, contract: &Contract) -> FaultSupport {
         && !contract.storage_methods.iter().any(|method| when.trigger.matches_call(method))
     {
         return FaultSupport::Skipped(METHOD);
+    }
+
+    let mut named = planned.fault.referenced_clients().into_iter().filter_map(workload_number);
+    if named.any(|number| number > contract.workload_clients) {
+        return FaultSupport::Skipped(WORKLOAD_CLIENT);
     }
 
     let is_volatile = contract.restart == RestartContract::Volatile;

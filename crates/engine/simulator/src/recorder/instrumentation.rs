@@ -15,7 +15,7 @@ use squall_checker::Checker;
 use squall_checker::exit::ExitFacts;
 use squall_environment::{KeyedRng, RngStream, StreamKey};
 use squall_system::{Digest, NodeId};
-use squall_trace::EventKind;
+use squall_trace::{EventKind, WORKLOAD};
 
 /// A panic or an uncaught exception that has ended a thread of a server, but not its process.
 pub struct ThreadPanic {
@@ -96,6 +96,12 @@ impl Instrumentation {
         self.is_joining.store(checker.roster().joining().contains(node), Relaxed);
         self.is_damaged.store(checker.roster().damaged().contains(node), Relaxed);
         self.is_fault_phase.store(is_fault_phase, Relaxed);
+    }
+
+    /// Starts a turn of the system's own workload, in which no fault point fires.
+    pub(crate) fn begin_workload_turn(&self) {
+        self.node.store(WORKLOAD, Relaxed);
+        self.is_fault_phase.store(false, Relaxed);
     }
 
     /// Returns whether the node whose turn it is has yet to show that it has joined the cluster.

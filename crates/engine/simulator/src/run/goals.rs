@@ -142,10 +142,13 @@ fn describe_lag(
     None
 }
 
-/// Returns a violation for the oldest request that a healed node has not answered.
+/// Returns a violation for the oldest request that a healed node has not answered. A workload's
+/// request doesn't count, because it may wait by design, as a watch does.
 pub(super) fn unanswered_request(cluster: &Cluster, healed: NodeSet) -> Option<Violation> {
     let healed = cluster.iter().filter(|node| healed.contains(node.id));
     let pending = healed.flat_map(|node| node.unanswered.iter().map(|request| (node.id, *request)));
+    let pending =
+        pending.filter(|(_, request)| !OpId::from_request_id(request.id).is_from_workload());
     let (node, request) = pending.min_by_key(|(_, request)| request.accepted_at)?;
 
     let id = OpId::from_request_id(request.id);

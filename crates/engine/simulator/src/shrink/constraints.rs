@@ -13,6 +13,7 @@
 //!   cluster, its settings, the workload and the scripted faults stay as they are.
 //! * If there were too few, removing anything could be the reason, so it changes nothing.
 
+use squall_history::client::workload_number;
 use squall_scenario::{Plan, Scenario, ScriptedFault};
 use squall_system::options::Delay;
 use squall_trace::{CheckCategory, CheckId, Signature};
@@ -66,7 +67,7 @@ impl ShrinkConstraints {
         let shapes = new.links.iter().flat_map(|link| link.shape.clients());
         let mut clients =
             new.faults.iter().flat_map(|fault| fault.fault.referenced_clients()).chain(shapes);
-        if clients.any(|client| client > new.cluster.clients) {
+        if clients.any(|client| client > new.cluster.clients && workload_number(client).is_none()) {
             return false;
         }
 

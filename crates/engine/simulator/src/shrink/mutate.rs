@@ -161,6 +161,12 @@ fn trimmed(parent: &ShrinkCandidate, end: Nanos) -> ShrinkCandidate {
 fn reseed(candidate: &mut ShrinkCandidate, rng: &mut RngStream) {
     candidate.seed = rng.uniform_below(1_000_000);
     resize_interval(&mut candidate.scenario, 0, 0, 0);
+
+    // The system's own workload may only have mattered to the old seed's schedule.
+    let workload = &mut candidate.scenario.workload;
+    if workload.external_clients > 0 && rng.uniform_below(5) == 0 {
+        workload.external_clients = 0;
+    }
 }
 
 /// Returns a number in `min..=max`, such that each power of two is about equally likely.

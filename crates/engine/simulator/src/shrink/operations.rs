@@ -44,7 +44,8 @@ fn fault_phase_operations(search: &mut Search<'_>) -> Vec<ScriptedOp> {
     let mut in_fault_phase = true;
     search.observe(&mut |event| match &event.kind {
         EventKind::Phase { name } => in_fault_phase = *name == squall_trace::Phase::Faults,
-        EventKind::Invoke { id, op } if in_fault_phase => {
+        // The system's own workload reacts to its results, so it runs again instead.
+        EventKind::Invoke { id, op } if in_fault_phase && !id.is_from_workload() => {
             // Removing faults or earlier operations may keep this one from starting.
             let op = ScriptedOp {
                 optional: true,

@@ -14,7 +14,10 @@ const SECTIONS: [&str; 5] = ["net", "disk", "node", "workload", "allow"];
 pub(super) fn simplify(search: &mut Search<'_>) {
     search.pass = "options";
 
+    remove_workload(search);
+
     let mut defaults = Scenario::default();
+    defaults.workload.external_clients = search.best.candidate.scenario.workload.external_clients;
     // Another seed may need this limit, even if the best run doesn't.
     defaults.allow.first_start = search.best.candidate.scenario.allow.first_start;
     let defaults = defaults.to_json_document();
@@ -50,6 +53,11 @@ pub(super) fn simplify(search: &mut Search<'_>) {
         scenario.disk.write = Delay::Fixed(20 * MICROSECOND);
     };
     search.attempt_change(steady);
+}
+
+/// Tries to leave out the system's own workload. A case that doesn't need it survives its removal.
+pub(super) fn remove_workload(search: &mut Search<'_>) {
+    search.attempt_change(|scenario| scenario.workload.external_clients = 0);
 }
 
 /// Resets the options of a server's scenario that have no effect on its runs.

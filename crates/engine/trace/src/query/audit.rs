@@ -9,8 +9,11 @@
 use std::collections::BTreeSet;
 use std::mem::discriminant;
 
+use squall_history::client::workload_number;
+use squall_history::{ClientName, OpId};
 use squall_system::{
-    EffectKind, EntryKind, MessageKind, Nanos, NodeSet, RaftEvent, RaftEventKinds, ReadPath, Role,
+    ClientId, EffectKind, EntryKind, MessageKind, Nanos, NodeSet, RaftEvent, RaftEventKinds,
+    ReadPath, Role,
 };
 
 use super::{Candidate, KIND_NAMES, Number, Predicate, Query, QueryError};
@@ -23,10 +26,21 @@ use crate::text::{describe_event, format_time};
 pub struct RunSize {
     /// The number of nodes, including learners and spares.
     pub nodes: u64,
-    /// The number of clients.
+    /// The number of built-in clients.
     pub clients: u64,
+    /// The number of the workload's clients.
+    pub workload_clients: u64,
     /// The IDs of the planned faults.
     pub faults: Vec<FaultId>,
+}
+
+impl RunSize {
+    fn has_client(&self, client: ClientId) -> bool {
+        match workload_number(client) {
+            Some(number) => number <= self.workload_clients,
+            None => client <= self.clients,
+        }
+    }
 }
 
 impl Query {
@@ -180,9 +194,10 @@ impl FilterAudit {
             Predicate::Node(id) | Predicate::From(id) | Predicate::To(id) if id > size.nodes => {
                 Some(format!("n{id} does not exist"))
             }
-            Predicate::Client(id) if id > size.clients => Some(format!("c{id} does not exist")),
-            Predicate::Op(id) if id.client > size.clients => {
-                Some(format!("c{} does not exist", id.client))
+            Predicate::Client(client) | Predicate::Op(OpId { client, .. })
+                if !size.has_client(client) =>
+            {
+                Some(format!("{} does not exist", ClientName(client)))
             }
             Predicate::Fault(id) if !size.faults.contains(&id) => {
                 Some(format!("fault {id} does not exist"))

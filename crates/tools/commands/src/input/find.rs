@@ -237,8 +237,7 @@ pub(crate) fn parse(
         server.add_themes(&mut scenario, overrides).map_err(CommandError::bad_input)?;
     }
 
-    let contract = sut.contract(&scenario);
-    scenario.add_declared_options(&contract.settings, contract.storage_methods);
+    sut.complete_scenario(&mut scenario, false);
     Ok(LoadedScenario { sut, scenario, case: None, is_built_in: false, is_custom: true })
 }
 
@@ -274,8 +273,7 @@ pub(crate) fn parse_case(
     }
 
     let sut = select_system(file, bytes, overrides, &mut case.scenario, context)?;
-    let contract = sut.contract(&case.scenario);
-    case.scenario.add_declared_options(&contract.settings, contract.storage_methods);
+    sut.complete_scenario(&mut case.scenario, true);
 
     // The guards run on the same system, so they need what it checks in any scenario.
     let server = context.systems.server(&case.scenario, context.color)?;

@@ -129,7 +129,15 @@ pub(crate) fn parse(
     });
 
     match parsed {
-        Ok(Some(history)) => Ok(history),
+        Ok(Some(history)) => {
+            if history.workload_calls > 0 {
+                let calls = format::format_count(history.workload_calls, "call", "calls");
+                output::eprint_line(&format!(
+                    "    note  the history omits {calls} of the workload, which judges them itself"
+                ));
+            }
+            Ok(history)
+        }
         Ok(None) => Err(exceeds_memory_limit(path)),
         Err(problem) => Err(CommandError::bad_input(format!("{}: {problem}", path.display()))),
     }

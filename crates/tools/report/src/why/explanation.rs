@@ -6,7 +6,7 @@ use serde_json::{Map, Value, json};
 use squall_system::diagnostics::LogRecord;
 use squall_system::{MessageKind, NodeId};
 use squall_trace::text::STACKS_TARGET;
-use squall_trace::{Event, EventKind, text};
+use squall_trace::{Event, EventKind, SourceName, text};
 
 use super::fact::{Claim, DisplayTime, Fact};
 use super::timeline::{MAX_LOG_LINES, Timeline, sort_by_time};
@@ -262,7 +262,7 @@ impl Explanation {
         let fact = |fact: &Fact| {
             json!({
                 "kind": fact.claim.name(),
-                "node": fact.node.map(|node| format!("n{node}")),
+                "node": fact.node.map(|node| SourceName(node).to_string()),
                 "seq": fact.step,
                 "t": match fact.claim {
                     Claim::Logged { at, .. } | Claim::StateAtReply { at, .. } => Some(at.0),
@@ -370,7 +370,7 @@ impl Explanation {
                     }
                     claim => (String::new(), text::escape_controls(&claim.to_string())),
                 };
-                Some(Row { seq: None, time, actor: format!("n{}", fact.node?), text })
+                Some(Row { seq: None, time, actor: SourceName(fact.node?).to_string(), text })
             }
             _ => None,
         }

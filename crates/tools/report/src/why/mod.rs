@@ -32,6 +32,7 @@ mod stall;
 mod storage;
 mod target;
 mod timeline;
+mod workload;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -41,7 +42,8 @@ use squall_history::OpId;
 use squall_system::{EntryKind, NodeId, NodeSet, RaftEvent, Role};
 use squall_trace::violation::ViolationKind;
 use squall_trace::{
-    CheckCategory, CheckId, Event, EventKind, FaultKind, Phase, ReplyKind, Violation, text,
+    CheckCategory, CheckId, Event, EventKind, FaultKind, Phase, ReplyKind, Violation, WORKLOAD,
+    text,
 };
 
 pub(crate) use explanation::shorten_log_line;
@@ -89,6 +91,9 @@ const MAX_CLUES: usize = 2;
 /// The property that is violated if a program on the operator's machine fails, and not a node.
 const PROGRAMS_SUCCEED: &str =
     "the user's programs, such as the workload and the final check, succeed";
+
+/// The property that is violated if a system's own workload fails.
+const WORKLOAD_SUCCEEDS: &str = "the workload accepts the results of its calls";
 
 /// The error returned if the item to explain doesn't occur in the trace.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -204,6 +209,7 @@ impl<'a> Builder<'a> {
             violation.core.iter().filter_map(|seq| trace.event(*seq)).collect();
         self.explanation.property = match cited.last().map(|last| &last.kind) {
             Some(EventKind::AssertionFailed { node: 0, .. }) => Some(PROGRAMS_SUCCEED),
+            Some(EventKind::AssertionFailed { node: WORKLOAD, .. }) => Some(WORKLOAD_SUCCEEDS),
             _ => check.map(|check| check.about),
         };
 
@@ -214,7 +220,12 @@ impl<'a> Builder<'a> {
         // event, because the check was then waiting for something to happen.
         let is_overdue = check.is_none() && cited.last().is_none_or(|last| last.at < violation.at);
 
-        if violation.is(Liveness::Backlog) {
+        if let Some(&failure) = cited.last()
+            && matches!(failure.kind, EventKind::AssertionFailed { node: WORKLOAD, .. })
+        {
+            let timeline = workload::timeline(trace, failure, &violation.message);
+            self.conclude(clues, timeline, Some((WORKLOAD, failure)), failure);
+        } else if violation.is(Liveness::Backlog) {
             // The trace doesn't record a node's internal queues and tables, so no event can explain
             // why one of them exceeded its limit.
             self.conclude(clues, Timeline::default(), None, event);

@@ -722,6 +722,8 @@ fn unserved_requests<'a>(
     let mut wanted = BTreeMap::<OpId, &Event>::new();
     for event in trace.0 {
         match &event.kind {
+            // A workload's call may wait by design, so it is no part of a stall.
+            EventKind::Invoke { id, .. } if id.is_from_workload() => {}
             EventKind::Invoke { id, op } if is_wanted(op) => _ = wanted.insert(*id, event),
             EventKind::Attempt { id, to, .. }
                 if onset.undone.is_none() && node.is_none_or(|node| node == *to) =>

@@ -45,6 +45,9 @@ pub(crate) const FORBIDDEN_LINE: &str = "it logged a forbidden line";
 /// The start of the message about a server's failed test program.
 pub(crate) const FAILED_PROGRAM: &str = "a program of the operator";
 
+/// The start of the message about a failure that a workload has reported.
+pub(crate) const FAILED_WORKLOAD: &str = "the workload failed";
+
 /// A function that reads the scenario of an origin.
 pub type LoadOrigin<'a> = &'a dyn Fn(&CaseOrigin) -> Result<Scenario, String>;
 
@@ -119,10 +122,16 @@ impl Guard {
     /// Reads the scenario that `origin` names.
     pub(crate) fn load(origin: CaseOrigin, case: &Case, load: LoadOrigin) -> Result<Guard, String> {
         let name = &origin.scenario;
-        let scenario = load(&origin).map_err(|error| match ScenarioFile::is_valid(name) {
+        let mut scenario = load(&origin).map_err(|error| match ScenarioFile::is_valid(name) {
             true => error,
             false => format!("`{name}` is invalid"),
         })?;
+
+        // A workload that the system has gained since the case was saved is no part of its guard.
+        let mut saved = case.full_run.iter().chain([&case.scenario]);
+        if saved.all(|saved| saved.workload.external_clients == 0) {
+            scenario.workload.external_clients = 0;
+        }
         Ok(Guard { named: Some(origin), ..Guard::new(GuardKind::Origin, scenario, case) })
     }
 

@@ -86,13 +86,13 @@ impl Death {
         let (status, verb) = match self {
             Death::Hung => {
                 return format!(
-                    "a call into a node did not return within {hang_limit:?}; if the node is only \
+                    "a call into a node or workload did not return within {hang_limit:?}; if it is only \
                      slow, raise --hang-limit"
                 );
             }
             Death::TimedOut => {
                 return format!(
-                    "a call into a node took more than {hang_limit:?}, but the host may have been \
+                    "a call into a node or workload took more than {hang_limit:?}, but the host may have been \
                      busy; raise --hang-limit"
                 );
             }

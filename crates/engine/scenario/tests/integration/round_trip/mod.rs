@@ -123,6 +123,7 @@ fn workload() -> impl Strategy<Value = Workload> {
                 large_values,
                 small_values: roam,
                 external: roam % 2 == 0,
+                external_clients: keys % 3,
                 key_bytes: value_bytes,
                 roam,
                 read,

@@ -2,6 +2,7 @@
 //! transport's notices about them.
 
 use squall_environment::NetworkOptions;
+use squall_history::OpId;
 use squall_system::panics::catch_panic;
 use squall_system::{Input, NodeId, Refusal, Reply, Request, RequestId};
 
@@ -38,6 +39,8 @@ impl SimNode {
         if matches!(reply, Reply::Ok { .. })
             && let Some(write) =
                 self.unanswered.iter().find(|open| open.id == request && open.is_write)
+            // A workload's call may be read-only, as a watch is.
+            && !OpId::from_request_id(request).is_from_workload()
         {
             self.storage.troubles.record_acknowledged_write(write.accepted_at);
         }

@@ -178,6 +178,9 @@ impl fmt::Display for Blindness {
                     "the system no longer supports the fault {name} ({kind}), because {reason}"
                 )
             }
+            Blindness::NoWorkload => {
+                write!(f, "the saved run had a workload, which no longer runs")
+            }
             Blindness::Inconclusive(why) => write!(f, "{why}"),
             Blindness::Exempt(rule) => {
                 write!(f, "the exemption `{}` may hide the bug", rule.name())

@@ -42,6 +42,8 @@ impl Finding {
 pub enum Blindness {
     /// The system no longer supports a fault or a setting that the failing run had.
     Unsupported(Unsupported),
+    /// The failing run had a workload, which the system has lost or the scenario turns off.
+    NoWorkload,
     Inconclusive(Inconclusive),
     /// The bug's signature has occurred, but this exemption has excused it.
     Exempt(Exemption),
@@ -123,6 +125,10 @@ fn is_bug(case: &Case, report: &RunReport, violation: &Violation) -> bool {
 
 /// Returns the reason why a run without a new failure could not have shown the bug, if there is one.
 fn blindness(case: &Case, run: &PlannedRun, report: &RunReport) -> Option<Blindness> {
+    if lacks_workload(case, run) {
+        return Some(Blindness::NoWorkload);
+    }
+
     let signatures = &case.scenario.expect.signatures;
     if !signatures.is_empty()
         && let Some(lost) = lost_support(case, run)
@@ -167,6 +173,16 @@ fn blindness(case: &Case, run: &PlannedRun, report: &RunReport) -> Option<Blindn
 
     let unreached = unreached_requirements(case, run, report);
     (!unreached.is_empty()).then_some(Blindness::Unreached(unreached))
+}
+
+/// Returns `true` if `run` has no workload, although the saved run of `case` needed one.
+fn lacks_workload(case: &Case, run: &PlannedRun) -> bool {
+    let scenario = &run.plan.scenario;
+    let is_gone = run.sut.contract(scenario).workload_clients == 0;
+    if guard::failure_message(case).starts_with(guard::FAILED_WORKLOAD) {
+        return is_gone || !scenario.workload.has_external_clients();
+    }
+    is_gone && case.scenario.workload.has_external_clients()
 }
 
 /// Returns the known failure that has ended a run early, unless it came with the bug of `case`. A failure
