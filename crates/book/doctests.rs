@@ -17,6 +17,10 @@ mod node_settings {}
 mod system_interface {}
 
 #[cfg(doctest)]
+#[doc = include_str!("src/guide/workloads.md")]
+mod workloads {}
+
+#[cfg(doctest)]
 #[doc = include_str!("src/guide/assertions.md")]
 mod assertions {}
 

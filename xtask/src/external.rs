@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use anyhow::{Result, ensure};
+use anyhow::{Context, Result, ensure};
 use xshell::{Shell, cmd};
 
 use crate::repo::{self, Unavailable};
@@ -62,9 +62,12 @@ pub(crate) fn projects(sh: &Shell) -> Result<()> {
 
     // Inside the repository, Cargo would treat a project as a member of the workspace.
     let temp = sh.create_temp_dir()?;
+
+    // The variants only apply to a project that has the example's name and formatting.
+    sh.copy_file(root.join(".rustfmt.toml"), temp.path())?;
     for (name, template) in [
         ("openraft", "--in-process=openraft"),
-        ("raft-rs", "--in-process=raft-rs"),
+        ("raft-rs-kv", "--in-process=raft-rs"),
         ("system", "--system=my-raft"),
     ] {
         let dir = temp.path().join(name);
@@ -74,8 +77,10 @@ pub(crate) fn projects(sh: &Shell) -> Result<()> {
         cmd!(sh, "cargo check --features cli --all-targets")
             .env_remove("CARGO_TARGET_DIR")
             .run()?;
-        if name == "raft-rs" {
+        if name == "raft-rs-kv" {
             variants(sh)?;
+            lease_bugs(sh)?;
+            remove_lease(sh)?;
         }
         sh.remove_path(dir.join("target"))?;
     }
@@ -87,7 +92,7 @@ pub(crate) fn projects(sh: &Shell) -> Result<()> {
     Ok(cmd!(sh, "go -C {dir} test").env("SQUALL", &squall).run()?)
 }
 
-/// Applies each patch in `xtask/variants` to the raft-rs project in the current directory. The project's
+/// Applies each variant in `xtask/variants` to the raft-rs project in the current directory. The project's
 /// own tests must pass, and must fail once the patch's bug is switched on.
 fn variants(sh: &Shell) -> Result<()> {
     cmd!(sh, "cargo add tokio --features io-util").run()?;
@@ -113,6 +118,42 @@ fn variants(sh: &Shell) -> Result<()> {
         cmd!(sh, "git apply --reverse {patch}").run()?;
     }
     Ok(())
+}
+
+/// Plants each bug of the lease in the raft-rs project in the current directory. The project's own tests
+/// must find it within 100 seeds.
+fn lease_bugs(sh: &Shell) -> Result<()> {
+    for (name, assertion) in [
+        ("lease-ignored-renewal", "one-holder"),
+        ("lease-lost-timer", "workload"),
+        ("lease-not-waited-out", "one-holder"),
+    ] {
+        let patch = repo::root().join(format!("xtask/variants/{name}.patch"));
+        cmd!(sh, "git apply {patch}").run()?;
+
+        let test =
+            cmd!(sh, "cargo test --test simulation -- lease_").env_remove("CARGO_TARGET_DIR");
+        let output = test.env("CI", "1").env("SQUALL_SEEDS", "100").ignore_status().read()?;
+        ensure!(output.contains(&format!("sut/assertion#{assertion}")), "the tests missed {name}");
+
+        cmd!(sh, "git apply --reverse {patch}").run()?;
+    }
+    Ok(())
+}
+
+/// Follows the book's steps for removing the lease from the raft-rs project in the current directory.
+/// The rest must then compile without a warning, and pass its tests.
+fn remove_lease(sh: &Shell) -> Result<()> {
+    let page = sh.read_file(repo::root().join("crates/book/src/guide/workloads.md"))?;
+    let (_, section) = page.split_once("## Remove the lease").context("the steps are missing")?;
+    for step in section.lines().filter_map(|line| line.strip_prefix("$ ")) {
+        cmd!(sh, "sh -c {step}").run()?;
+    }
+
+    let check = cmd!(sh, "cargo check --features cli --all-targets").env_remove("CARGO_TARGET_DIR");
+    let messages = check.read_stderr()?;
+    ensure!(!messages.contains("warning:"), "removing the lease leaves warnings:\n{messages}");
+    Ok(cmd!(sh, "cargo test").env_remove("CARGO_TARGET_DIR").run()?)
 }
 
 /// Tests the ecosystem workspace, which is kept separate because its dependencies are slow to

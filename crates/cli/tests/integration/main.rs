@@ -54,3 +54,5 @@ mod verdicts;
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
 mod violations;
 mod why;
+#[cfg(target_os = "linux")]
+mod workload;

@@ -31,12 +31,13 @@ use crate::test_dir::{CompletedProcess, TestDir};
 const CARGO_RUN: &str = "cargo run -p squall-cli -- ";
 
 /// The pages whose Rust code is quoted from the example applications.
-const QUOTING_PAGES: [&str; 5] = [
+const QUOTING_PAGES: [&str; 6] = [
     "crates/book/src/guide/observe-openraft.md",
     "crates/book/src/guide/observe-raft-rs.md",
     "crates/book/src/guide/openraft.md",
     "crates/book/src/guide/raft-rs.md",
     "crates/book/src/guide/several-groups.md",
+    "crates/book/src/guide/workloads.md",
 ];
 
 /// The names of directories that tools fill, and that contain no documentation of ours.
@@ -498,6 +499,7 @@ fn quoted_code_matches_the_example_applications() {
         include_str!("../../../examples/openraft-kv/tests/simulation/main.rs"),
         include_str!("../../../examples/openraft-kv/src/state_machine.rs"),
         include_str!("../../../examples/raft-rs-kv/src/server.rs"),
+        include_str!("../../../examples/raft-rs-kv/tests/simulation/lease_workload.rs"),
         include_str!("../../../examples/raft-rs-kv/tests/simulation/sut.rs"),
         include_str!("../../../hosts/server/examples/openraft-fixture/main.rs"),
         include_str!("../../../hosts/server/examples/raft-rs-fixture.rs"),

@@ -3,6 +3,7 @@
 //! This is ordinary application code. The simulation tests are in `tests/simulation`.
 
 pub mod disk;
+pub mod lease;
 mod server;
 mod storage;
 
@@ -25,14 +26,18 @@ pub enum Command {
     Put { key: String, value: String },
     Append { key: String, value: String },
     Delete { key: String },
+    Lease(lease::Request),
 }
 
 impl Command {
-    fn execute(self, data: &mut Data) {
+    /// Applies the command, and returns its result, if it has one.
+    fn execute(self, data: &mut Data) -> Option<String> {
         match self {
             Command::Put { key, value } => drop(data.insert(key, value)),
             Command::Append { key, value } => data.entry(key).or_default().push_str(&value),
             Command::Delete { key } => drop(data.remove(&key)),
+            Command::Lease(request) => return request.execute(data),
         }
+        None
     }
 }

@@ -50,7 +50,7 @@ pub enum Call {
 pub struct Outcome {
     /// The applied index at which the call took effect.
     pub index: u64,
-    /// The value returned by [`Call::Get`].
+    /// The value returned by [`Call::Get`], or the result of a [`Call::Write`].
     pub value: Option<String>,
 }
 
@@ -110,6 +110,7 @@ pub struct Server<B> {
     reads: BTreeMap<u64, (String, Option<u64>, Responder)>,
     next_read: u64,
     transfer: Option<(u64, Responder)>,
+    lease_timer: crate::lease::Timer,
 }
 
 impl<B: Backend> Server<B> {
@@ -136,6 +137,7 @@ impl<B: Backend> Server<B> {
             reads: BTreeMap::new(),
             next_read,
             transfer: None,
+            lease_timer: crate::lease::Timer::default(),
         })
     }
 
@@ -160,6 +162,7 @@ impl<B: Backend> Server<B> {
                     Event::Call(call, responder) => self.call(call, responder)?,
                 }
             }
+            self.lease_timer.poll(&self.data, &mut self.node)?;
 
             while self.node.has_ready() {
                 self.process_ready(&mut environment)?;
@@ -320,10 +323,9 @@ impl<B: Backend> Server<B> {
         self.backend.checkpoint(log)
     }
 
-    /// Executes the command in `entry` on the data.
-    fn execute(&mut self, entry: &Entry) -> Result<(), BoxError> {
-        postcard::from_bytes::<Command>(&entry.data)?.execute(&mut self.data);
-        Ok(())
+    /// Executes the command in `entry` on the data, and returns its result.
+    fn execute(&mut self, entry: &Entry) -> Result<Option<String>, BoxError> {
+        Ok(postcard::from_bytes::<Command>(&entry.data)?.execute(&mut self.data))
     }
 
     fn send(&mut self, messages: Vec<Message>, environment: &mut impl Environment) {
@@ -341,12 +343,13 @@ impl<B: Backend> Server<B> {
     fn apply(&mut self, entry: &Entry, environment: &mut impl Environment) -> Result<(), BoxError> {
         let is_change = entry.get_entry_type() == EntryType::EntryConfChange;
         let mut is_valid = true;
+        let mut value = None;
         if is_change {
             // An invalid change is ignored on every node.
             let change = ConfChange::parse_from_bytes(&entry.data)?;
             is_valid = self.node.apply_conf_change(&change).is_ok();
         } else if !entry.data.is_empty() {
-            environment.observe("execute", || self.execute(entry))?;
+            value = environment.observe("execute", || self.execute(entry))?;
         }
         self.applied = entry.index;
         environment.on_applied(&self.node, entry, &self.data);
@@ -359,7 +362,7 @@ impl<B: Backend> Server<B> {
         }
 
         if let Some(responder) = self.proposals.remove(&(entry.index, entry.term)) {
-            let outcome = Outcome { index: entry.index, value: None };
+            let outcome = Outcome { index: entry.index, value };
             let _ = responder.send(if is_valid { Ok(outcome) } else { Err(Error::Rejected) });
         }
 

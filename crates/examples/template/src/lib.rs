@@ -16,6 +16,9 @@ use squall::system::{
 use squall_kit::{RaftState, Replica, WalEntry};
 
 /// Returns the system under test, for `squall_commands::main` and `squall::test`.
+///
+/// To test a feature such as a lease or a watch, add `.with_workload(my_clients)`. See "Write your own
+/// clients" in Squall's book.
 pub fn sut() -> squall::Sut {
     squall::Sut::new::<Node>("my-raft", "0.1.0", |_| ())
         .with_command("cargo run --profile test -F cli --")

@@ -8,6 +8,8 @@ use squall::openraft::{Application, BoxError};
 use squall::system::{Capabilities, Contract, Digest, Key, Op, Output, Value, ValueAlphabet};
 use squall::tokio::Storage;
 
+/// To test a feature such as a lease or a watch, add `.with_workload(my_clients)`. See "Write your own
+/// clients" in Squall's book.
 pub fn sut() -> squall::Sut {
     squall::openraft::sut::<Kv>("openraft-kv", env!("CARGO_PKG_VERSION"))
         .with_command("cargo run --profile test -F cli --example squall --")

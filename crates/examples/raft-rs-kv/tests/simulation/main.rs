@@ -1,5 +1,6 @@
 //! Runs the application in Squall's scenarios. Set `SQUALL_SEEDS=100` to run more seeds.
 
+mod lease_tests;
 mod sut;
 
 use raft_rs_kv::FileBackend;

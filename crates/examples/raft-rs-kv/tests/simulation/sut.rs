@@ -1,5 +1,8 @@
 //! Connects the application to Squall.
 
+#[path = "lease_workload.rs"]
+mod lease_workload;
+
 use std::marker::PhantomData;
 use std::path::Path;
 use std::time::Duration;
@@ -14,6 +17,7 @@ use tokio::sync::{mpsc, oneshot};
 
 pub fn sut<B: Backend + 'static>() -> squall::Sut {
     squall::Sut::new::<TokioNode<Kv<B>>>("raft-rs-kv", env!("CARGO_PKG_VERSION"), |run| run.node)
+        .with_workload(lease_workload::run)
         .with_command("cargo run --profile test -F cli --example squall --")
 }
 
@@ -101,6 +105,9 @@ async fn serve(inputs: mpsc::UnboundedSender<Event>, id: RequestId, request: Req
                     node.emit(RaftEvent::Read { request: id, path: ReadPath::ReadIndex, index });
                     (Response::Output(Output::Value(value.map(Value::from))), ReadPath::ReadIndex)
                 }
+                Request::Op { op: Op::Call { .. }, .. } => {
+                    (Response::Output(Output::Value(value.map(Value::from))), ReadPath::Log)
+                }
                 Request::Op { .. } => (Response::Output(Output::Done), ReadPath::Log),
                 _ => (Response::Changed, ReadPath::Log),
             };
@@ -118,6 +125,7 @@ fn call(request: &Request) -> Call {
     match request {
         Request::Op { op, .. } => match (op, text(op.key()), op.value().map(text)) {
             (Op::Get { .. }, key, _) => Call::Get(key),
+            (Op::Call { .. }, _, Some(call)) => Call::Write(lease_workload::to_command(&call)),
             (Op::Append { .. }, key, Some(value)) => Call::Write(Command::Append { key, value }),
             (_, key, Some(value)) => Call::Write(Command::Put { key, value }),
             (_, key, None) => Call::Write(Command::Delete { key }),

@@ -169,7 +169,8 @@ macro_rules! application {
 
 const OPENRAFT: Application = application!("openraft": "src/log_store.rs", "src/state_machine.rs");
 
-const RAFT_RS: Application = application!("raft-rs": "src/server.rs", "src/storage.rs");
+const RAFT_RS: Application = application!("raft-rs": "src/server.rs", "src/storage.rs", "src/lease.rs",
+    "tests/simulation/lease_tests.rs", "tests/simulation/lease_workload.rs");
 
 /// The parts of the commands that test a project's system.
 #[derive(Clone, Copy)]
