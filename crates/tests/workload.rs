@@ -236,6 +236,17 @@ fn panic_in_a_destructor_of_an_unfinished_workload_is_contained() {
 }
 
 #[test]
+fn task_that_has_a_client_outlives_the_function() {
+    let simulation = on_demo(async |clients| {
+        clients[0].call(get()).await;
+        tokio::spawn(async { always!(read(clients).await.is_err(), "detached") });
+        Ok(())
+    });
+    let run = simulation.run(0).unwrap();
+    assert_eq!(run.violations()[0].signature.to_string(), "sut/assertion#detached");
+}
+
+#[test]
 fn misuse_is_a_setup_error() {
     let error = |simulation: Simulation| simulation.run(0).map(drop).unwrap_err().to_string();
     let missing_node = on_demo(async |[client]| {

@@ -1,6 +1,7 @@
 //! A single node with a lock that expires, and the workload that tests it.
 //!
-//! The variable `LOCK_WORKLOAD` removes the workload (`none`), or replaces it with an endless loop (`spin`).
+//! The variable `LOCK_WORKLOAD` removes the workload (`none`), or replaces it with an endless loop (`spin`)
+//! or a single client (`single`).
 
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
@@ -154,6 +155,10 @@ fn main() -> ExitCode {
 
     squall_commands::main(match std::env::var("LOCK_WORKLOAD").as_deref() {
         Ok("none") => sut,
+        Ok("single") => sut.with_workload(async |[client]| {
+            ask(&client, "acquire".to_owned()).await;
+            Ok(())
+        }),
         Ok("spin") => sut.with_workload(spin),
         _ => sut.with_workload(workload),
     })

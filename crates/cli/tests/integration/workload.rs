@@ -103,9 +103,11 @@ fn case_is_untested_without_the_workload_that_it_needs() {
     tmp.write("bug.case.toml", &must_pass);
     assert_eq!(lock(&tmp, "lock", "corpus verify --dir .").code, 100);
 
-    let removed = lock(&tmp, "none", "corpus verify --dir . --max-events 20k");
-    assert!(removed.stdout.contains("UNTESTED"), "{removed:?}");
-    assert!(removed.stdout.contains("workload, which no longer runs"), "{removed:?}");
+    for workload in ["none", "single"] {
+        let result = lock(&tmp, workload, "corpus verify --dir .");
+        assert!(result.stdout.contains("UNTESTED"), "{result:?}");
+        assert!(result.stdout.contains("workload, which no longer runs"), "{result:?}");
+    }
 
     tmp.write("bug.case.toml", must_pass.replace("external-clients = 2", "external = false"));
     let turned_off = lock(&tmp, "lock", "corpus verify --dir . --max-events 20k");

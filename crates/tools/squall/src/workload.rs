@@ -92,6 +92,12 @@ impl Client {
     }
 }
 
+impl Drop for Client {
+    fn drop(&mut self) {
+        self.shared.lock().clients[self.index].is_dropped = true;
+    }
+}
+
 impl fmt::Display for Client {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         ClientName(workload_client(self.index as u64 + 1)).fmt(f)
@@ -127,6 +133,7 @@ struct ClientState {
     waiting: VecDeque<(Call, oneshot::Sender<Operation>)>,
     /// The channel for the result of the operation in flight.
     in_flight: Option<oneshot::Sender<Operation>>,
+    is_dropped: bool,
 }
 
 /// A user's function, without its type.
@@ -152,8 +159,12 @@ pub(crate) fn erase<const N: usize>(
 
 fn start(function: &Function, streams: Streams) -> Result<Box<dyn RunningWorkload>, String> {
     let clients = streams.clients.into_iter();
-    let clients =
-        clients.map(|random| ClientState { random, waiting: VecDeque::new(), in_flight: None });
+    let clients = clients.map(|random| ClientState {
+        random,
+        waiting: VecDeque::new(),
+        in_flight: None,
+        is_dropped: false,
+    });
     let state = State { view: View::default(), clients: clients.collect(), result: None };
     let shared = Shared(Arc::new(Mutex::new(state)));
 
@@ -198,7 +209,10 @@ impl RunningWorkload for Running {
             Err(call) => return Progress::Unsupported(call),
         };
 
-        match self.shared.lock().result.take() {
+        // A spawned task that still has a client may have checks left, so success must wait for it.
+        let mut state = self.shared.lock();
+        let is_over = state.clients.iter().all(|client| client.is_dropped);
+        match state.result.take_if(|result| is_over || result.is_err()) {
             Some(result) => Progress::Returned(result),
             None => Progress::Waiting { wake_at },
         }

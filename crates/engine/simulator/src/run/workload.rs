@@ -238,8 +238,8 @@ impl Simulator<'_> {
         }
 
         if self.stop_workload() {
-            let reason = "the workload did not return; it must end once `is_ending` is true, within \
-                          `limits.recovery-deadline` of the cluster's recovery";
+            let reason = "the workload did not return, or a task still has one of its clients; both must \
+                          end within `limits.recovery-deadline` once `is_ending` is true";
             doubt(&mut self.world, InconclusiveCause::UnfinishedProgram, reason);
         }
         self.hold_workload();

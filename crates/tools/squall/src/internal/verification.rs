@@ -69,7 +69,9 @@ impl CaseResult {
                 saved => !saved.has_bug(),
             },
         };
-        if !needs_others || self.is_nondeterministic {
+        // Without the workload, no other seed could count either.
+        let lacks_workload = self.saved == Finding::Blind(Blindness::NoWorkload);
+        if !needs_others || lacks_workload || self.is_nondeterministic {
             return self;
         }
 

@@ -179,7 +179,7 @@ impl fmt::Display for Blindness {
                 )
             }
             Blindness::NoWorkload => {
-                write!(f, "the saved run had a workload, which no longer runs")
+                write!(f, "the saved run had a workload, which no longer runs or has fewer clients")
             }
             Blindness::Inconclusive(why) => write!(f, "{why}"),
             Blindness::Exempt(rule) => {

@@ -42,7 +42,7 @@ impl Finding {
 pub enum Blindness {
     /// The system no longer supports a fault or a setting that the failing run had.
     Unsupported(Unsupported),
-    /// The failing run had a workload, which the system has lost or the scenario turns off.
+    /// The failing run had a workload, which is now absent, turned off or smaller.
     NoWorkload,
     Inconclusive(Inconclusive),
     /// The bug's signature has occurred, but this exemption has excused it.
@@ -175,12 +175,13 @@ fn blindness(case: &Case, run: &PlannedRun, report: &RunReport) -> Option<Blindn
     (!unreached.is_empty()).then_some(Blindness::Unreached(unreached))
 }
 
-/// Returns `true` if `run` has no workload, although the saved run of `case` needed one.
+/// Returns `true` if `run` lacks the workload that the saved run of `case` needed, or some of its clients.
 fn lacks_workload(case: &Case, run: &PlannedRun) -> bool {
     let scenario = &run.plan.scenario;
-    let is_gone = run.sut.contract(scenario).workload_clients == 0;
+    let clients = run.sut.contract(scenario).workload_clients;
+    let is_gone = clients < case.scenario.workload.external_clients;
     if guard::failure_message(case).starts_with(guard::FAILED_WORKLOAD) {
-        return is_gone || !scenario.workload.has_external_clients();
+        return is_gone || clients == 0 || !scenario.workload.has_external_clients();
     }
     is_gone && case.scenario.workload.has_external_clients()
 }
