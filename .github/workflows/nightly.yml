@@ -23,6 +23,7 @@ jobs:
           - { task: detection }
           - { task: python }
           - { task: bench scaling, go: true }
+          - { task: bench instructions --since yesterday, apt: valgrind, history: true }
           # This uses the runner's Chrome and Firefox.
           - { task: reports, apt: etcd-server }
           - { task: guides, go: true }
@@ -36,6 +37,7 @@ jobs:
       - uses: actions/checkout@3d3c42e5aac5ba805825da76410c181273ba90b1 # v7.0.1
         with:
           persist-credentials: false
+          fetch-depth: ${{ matrix.history && '0' || '1' }}
       # A runner guarantees only 14 GB, and one of the long tests alone writes 12 GB.
       - name: Free disk space
         if: matrix.free-disk

@@ -1,8 +1,10 @@
 //! Benchmarks of the release binary, which is the same build that users install.
 
+mod instructions;
 mod scaling;
 
 use std::path::{Path, PathBuf};
+use std::process::{Command, Stdio};
 
 use anyhow::{Context, Result, ensure};
 use xshell::{Shell, cmd};
@@ -17,15 +19,16 @@ pub(crate) enum Bench {
         #[arg(default_values = ["steady", "chaos", "swarm"])]
         scenarios: Vec<String>,
     },
-    /// Instructions executed per event in the `chaos` scenario, counted by callgrind
-    Instructions,
+    /// Instructions and cache misses per operation of a light load, counted by cachegrind
+    Instructions(instructions::Instructions),
     /// CPU time per operation of a saturated run, compared with a bare raft-rs loop
     Overhead,
     /// CPU time of `squall check` on Jepsen register histories
     Check,
     /// Simulated time per CPU-second of the openraft example, under Squall and under turmoil
     Turmoil,
-    /// CPU time per operation of a raft-rs cluster, under Squall and under madsim
+    /// CPU time per operation of a raft-rs cluster, under Squall and under madsim, alone and with
+    /// every core busy
     Madsim,
     /// Check that the cost of no command or route grows faster than its work (needs Go and Python)
     Scaling(scaling::Scaling),
@@ -42,30 +45,7 @@ impl Bench {
                     println!("{scenario:<20} {:>6.1} seeds per CPU-second", 50.0 / seconds);
                 }
             }
-            Bench::Instructions => {
-                repo::require(sh, "valgrind")?;
-                let squall = &prepare(sh)?;
-                let count = |seeds: &str| -> Result<u64> {
-                    let callgrind = cmd!(sh, "valgrind --tool=callgrind {squall} __hash chaos");
-                    let log = callgrind.args(["--seeds", seeds]).read_stderr()?;
-                    let count = log.lines().find_map(|line| line.split("Collected : ").nth(1));
-                    Ok(count
-                        .context("callgrind did not report an instruction count")?
-                        .trim()
-                        .parse()?)
-                };
-
-                let mut events = 0;
-                for seed in ["1", "2", "3", "4"] {
-                    let result = repo::summary(cmd!(sh, "{squall} run chaos --seed {seed}"))?;
-                    events += result["events"]
-                        .as_u64()
-                        .context("the run's summary has no event count")?;
-                }
-
-                // Subtracting a one-seed run cancels the cost of starting the process.
-                println!("{} instructions per event", (count("0..5")? - count("0..1")?) / events);
-            }
+            Bench::Instructions(instructions) => instructions.run(sh)?,
             Bench::Overhead => overhead(sh)?,
             Bench::Madsim => madsim(sh)?,
             Bench::Scaling(scaling) => scaling.run(sh)?,
@@ -101,7 +81,7 @@ struct Load {
 }
 
 impl Load {
-    fn light(nodes: u64) -> Load {
+    const fn light(nodes: u64) -> Load {
         Load { nodes, think_millis: 100, seconds: 1200 }
     }
 
@@ -109,8 +89,8 @@ impl Load {
         Load { nodes, think_millis: 0, seconds: 300 }
     }
 
-    /// Runs the load on the built-in node, and returns the number of completed operations.
-    fn simulate(self, sh: &Shell, squall: &Path, seed: u64) -> Result<u64> {
+    /// Writes the load's scenario, and returns the arguments with which `squall` runs it.
+    fn squall_arguments(self, sh: &Shell, seed: u64) -> Result<Vec<String>> {
         let Load { nodes, think_millis, seconds } = self;
         let scenario = format!(
             r#"
@@ -125,12 +105,48 @@ impl Load {
         );
         sh.write_file("load.toml", scenario)?;
 
-        let seed = seed.to_string();
-        let result = repo::summary(cmd!(sh, "{squall} run load.toml --seed {seed} --no-verify"))?;
-        ensure!(result["verdict"] == "pass", "the run did not pass: {result}");
-        let completed = result["details"]["counters"]["ops-ok"].as_u64();
-        completed.context("the run's summary has no operation count")
+        let command = format!("run load.toml --seed {seed} --no-verify --format=json");
+        Ok(command.split(' ').map(str::to_owned).collect())
     }
+
+    fn madsim_arguments(self, seed: u64) -> Vec<String> {
+        let Load { nodes, think_millis, seconds } = self;
+        [nodes, think_millis, seconds, seed].map(|number| number.to_string()).into()
+    }
+}
+
+/// Returns the number of completed operations in the `output` of `squall run`.
+fn squall_operations(output: &str) -> Result<u64> {
+    let last = output.lines().last().context("the run printed no result")?;
+    let result: serde_json::Value = serde_json::from_str(last)?;
+    ensure!(result["verdict"] == "pass", "the run did not pass: {result}");
+    let completed = result["details"]["counters"]["ops-ok"].as_u64();
+    completed.context("the run's summary has no operation count")
+}
+
+fn madsim_operations(output: &str) -> Result<u64> {
+    Ok(output.trim().parse()?)
+}
+
+/// Runs several `copies` of a program at once, and returns the sum of their `operations`.
+fn run_copies(
+    sh: &Shell,
+    copies: usize,
+    (program, arguments): (&Path, &[String]),
+    operations: fn(&str) -> Result<u64>,
+) -> Result<u64> {
+    let mut command = Command::from(sh.cmd(program).args(arguments));
+    command.stdout(Stdio::piped()).stderr(Stdio::piped());
+    let children = (0..copies).map(|_| command.spawn()).collect::<Result<Vec<_>, _>>()?;
+
+    let mut total = 0;
+    for child in children {
+        let output = child.wait_with_output()?;
+        let errors = String::from_utf8_lossy(&output.stderr);
+        ensure!(output.status.success(), "{}: {}\n{errors}", program.display(), output.status);
+        total += operations(&String::from_utf8(output.stdout)?)?;
+    }
+    Ok(total)
 }
 
 fn overhead(sh: &Shell) -> Result<()> {
@@ -142,7 +158,10 @@ fn overhead(sh: &Shell) -> Result<()> {
     for nodes in [3, 5] {
         let arguments = [nodes, PUTS].map(|number| number.to_string());
         let [simulated, bare] = micros_per_operation([
-            &|seed| Load::saturated(nodes).simulate(sh, squall, seed),
+            &|seed| {
+                let arguments = Load::saturated(nodes).squall_arguments(sh, seed)?;
+                run_copies(sh, 1, (squall, &arguments), squall_operations)
+            },
             &|_| Ok(sh.cmd(bare_loop).args(&arguments).quiet().run().map(|()| PUTS)?),
         ])?;
         println!(
@@ -163,19 +182,32 @@ fn madsim(sh: &Shell) -> Result<()> {
     let peer = &repo::target_dir().join("ecosystem/release/ecosystem-madsim");
     sh.change_dir(repo::scratch(sh, "bench")?);
 
-    for load in [Load::light(3), Load::light(5), Load::saturated(3), Load::saturated(5)] {
-        let Load { nodes, think_millis, seconds } = load;
-        let [squall, madsim] =
-            micros_per_operation([&|seed| load.simulate(sh, squall, seed), &|seed| {
-                let arguments = [nodes, think_millis, seconds, seed].map(|arg| arg.to_string());
-                Ok(sh.cmd(peer).args(arguments).read()?.parse()?)
-            }])?;
-        println!(
-            "{nodes} nodes, think {think_millis:>3} ms: {squall:>5.1} µs per operation, \
-             {madsim:>5.1} µs under madsim, ratio {:.2}",
-            madsim / squall
-        );
+    // A sweep keeps every core busy, and the cores then compete for the caches.
+    for copies in [1, std::thread::available_parallelism()?.get()] {
+        println!("{copies} at once:");
+        for load in [Load::light(3), Load::light(5), Load::saturated(3), Load::saturated(5)] {
+            let run_squall = |seed| {
+                let arguments = load.squall_arguments(sh, seed)?;
+                run_copies(sh, copies, (squall, &arguments), squall_operations)
+            };
+            let run_madsim = |seed| {
+                run_copies(sh, copies, (peer, &load.madsim_arguments(seed)), madsim_operations)
+            };
+            let [squall, madsim] = micros_per_operation([&run_squall, &run_madsim])?;
+
+            let Load { nodes, think_millis, .. } = load;
+            println!(
+                "  {nodes} nodes, think {think_millis:>3} ms: {squall:>5.1} µs per operation, \
+                 {madsim:>5.1} µs under madsim, ratio {:.2}",
+                madsim / squall
+            );
+        }
     }
+
+    repo::require(sh, "valgrind")?;
+    let arguments = instructions::LOAD.madsim_arguments(1);
+    println!("Squall: {}", instructions::count_squall(sh, squall)?);
+    println!("madsim: {}", instructions::count(sh, peer, &arguments, madsim_operations)?);
     Ok(())
 }
 
