@@ -868,7 +868,7 @@ fn last_step<'a>(
     found.or(cited.last().copied())
 }
 
-/// Returns a fact about the run's first violation, if it preceded `violation`.
+/// Returns a fact about an earlier violation that may have led to `violation`.
 fn earlier_violation(trace: Trace<'_>, violation: &Violation, cited: &[&Event]) -> Option<Fact> {
     // Wrong data on one key is a symptom, and says nothing about the cause of another violation.
     let causes = violations(trace.0)
@@ -883,7 +883,12 @@ fn earlier_violation(trace: Trace<'_>, violation: &Violation, cited: &[&Event]) 
         let is_elsewhere = !found.nodes.iter().any(|node| violation.nodes.contains(node));
         is_stall(violation) || !(found.is_from(CheckId::Sut) && is_elsewhere)
     });
-    let first = causes.min_by_key(|found| found.core.last().unwrap_or(&u64::MAX))?;
+
+    // A stalled node's own failure explains more than an earlier one of another node.
+    let first = causes.min_by_key(|found| {
+        let is_own = found.nodes.iter().any(|node| violation.nodes.contains(node));
+        (is_stall(violation) && !is_own, found.core.last().unwrap_or(&u64::MAX))
+    })?;
 
     let step = trace.event(*first.core.last()?)?;
     let is_earlier = step.seq < cited.last()?.seq || is_stall(violation) && step.at < violation.at;
