@@ -7,7 +7,7 @@ use std::collections::BTreeMap;
 
 use squall_trace::{Status, TestVerdict};
 
-use crate::caveats;
+use crate::caveats::{self, Caveat};
 use crate::format::{format_count, format_thousands};
 use crate::messages::{count_messages, count_runs, similar_messages};
 use crate::problems::problems;
@@ -53,12 +53,27 @@ pub fn render_html(summary: &SweepSummary) -> String {
     page + "</main>\n" + PAGE_FOOTER
 }
 
-/// Renders the sweep's caveats in full.
+/// Renders the sweep's caveats in full. The exemptions and the health checks are always in view, and
+/// the general notes after them are folded.
 fn notes(summary: &SweepSummary) -> String {
-    let caveats = caveats::with_exemptions(summary, true).into_iter();
-    let items =
-        String::from_iter(caveats.map(|caveat| format!("<li>{}\n", escape(&caveat.full()))));
-    if items.is_empty() { items } else { section("Notes", "", &format!("<ul>{items}</ul>")) }
+    let list = |caveats: &[Caveat]| {
+        let items = caveats.iter().map(|caveat| format!("<li>{}\n", escape(&caveat.full())));
+        if caveats.is_empty() {
+            String::new()
+        } else {
+            format!("<ul>{}</ul>", String::from_iter(items))
+        }
+    };
+
+    let all = caveats::with_exemptions(summary, true);
+    let (leading, general) = all.split_at(all.len() - caveats::of_sweep(summary, true).len());
+    let mut html = list(leading);
+    if !general.is_empty() {
+        let count = format_count(general.len() as u64, "note", "notes");
+        let title = format!("{count} on the limits of this sweep");
+        html += &format!("<details><summary>{title}</summary>{}</details>", list(general));
+    }
+    section("Notes", "", &html)
 }
 
 /// Renders the problems other than failed runs, which have a section of their own.
