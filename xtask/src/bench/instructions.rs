@@ -79,7 +79,12 @@ impl fmt::Display for Counts {
 }
 
 pub(super) fn count_squall(sh: &Shell, squall: &Path) -> Result<Counts> {
-    count(sh, squall, &LOAD.squall_arguments(sh, 1)?, squall_operations)
+    let arguments = LOAD.squall_arguments(sh, 1)?;
+    let operations = super::run_copies(sh, 1, (squall, &arguments), squall_operations)?;
+
+    // `run` starts itself again under a supervisor, which doesn't work within valgrind.
+    let arguments = ["__hash", "load.toml", "--seeds", "1..2"].map(str::to_owned);
+    count(sh, squall, &arguments, |_| Ok(operations))
 }
 
 /// Runs a program under cachegrind. `operations` finds the number of operations in its output.
@@ -87,7 +92,7 @@ pub(super) fn count(
     sh: &Shell,
     program: &Path,
     arguments: &[String],
-    operations: fn(&str) -> Result<u64>,
+    operations: impl Fn(&str) -> Result<u64>,
 ) -> Result<Counts> {
     let caches = ["--I1=32768,8,64", "--D1=32768,8,64", "--LL=524288,8,64"];
     let cachegrind = cmd!(sh, "valgrind --tool=cachegrind --cache-sim=yes {caches...}");

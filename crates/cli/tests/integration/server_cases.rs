@@ -198,7 +198,7 @@ fn further_lines_of_a_message_belong_to_its_identity() {
         r"thread 'a' panicked at src/a.rs:7:5:\nassertion failed\n  left: WORD\n right: x\n";
     let error = r"Error: cannot open the store\n\nCaused by:\n    WORD\n";
     let java = r#"Exception in thread \"a\" kv.Gap\n\tat kv.A.b(Native Method)\nCaused by: kv.Eof: WORD\n"#;
-    let plain = r"FATAL cannot open the store:\nit has WORD\n";
+    let plain = r"FATAL cannot open the store\nit has WORD\n";
     for (message, end) in
         [(panic, ""), (panic, "exit 101"), (error, "exit 1"), (java, ""), (plain, "exit 1")]
     {
