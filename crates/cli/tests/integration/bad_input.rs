@@ -129,11 +129,11 @@ fn corrupt_trace_is_rejected_with_line_number() {
     assert_rejected(&tmp, &result, &["bad.jsonl", "line "], &files);
 
     let text = String::from_utf8(whole).expect("UTF-8");
-    tmp.write("bad.jsonl", text.replacen("\"v\":\"9.", "\"v\":\"10.", 1));
+    tmp.write("bad.jsonl", text.replacen("\"v\":\"10.", "\"v\":\"11.", 1));
     let result = tmp.run(&["replay", "bad.jsonl"]);
-    assert_rejected(&tmp, &result, &["bad.jsonl", "line 1", "version 9.0"], &files);
+    assert_rejected(&tmp, &result, &["bad.jsonl", "line 1", "version 10.0"], &files);
     let result = tmp.run(&["inspect", "bad.jsonl"]);
-    assert_rejected(&tmp, &result, &["bad.jsonl", "line 1", "version 9.0"], &files);
+    assert_rejected(&tmp, &result, &["bad.jsonl", "line 1", "version 10.0"], &files);
 }
 
 #[test]
