@@ -800,7 +800,7 @@ mod tests {
         let other = change(&bytes, r#""v":"10.0""#, r#""v":"2.0""#);
         assert_eq!(
             single_error(&other),
-            "line 1: unsupported trace version 2.0; this build writes version 9.0. Open the trace \
+            "line 1: unsupported trace version 2.0; this build writes version 10.0. Open the trace \
              with the release of Squall that wrote it, or with a later one"
         );
         let cases: [(&[u8], &str); 8] = [
