@@ -17,11 +17,18 @@ const REFERENCE: usize = 4;
 
 /// The import cycles that remain, because breaking them would make the code worse. Each entry has
 /// the crate's directory, the sorted names of its modules that import each other, and the reason.
-const ACCEPTED_CYCLES: &[(&str, &str, &str)] = &[(
-    "crates/tools/commands",
-    "args context execution input storage",
-    "These modules only group files by topic. The files form no cycle, which a stricter test checks.",
-)];
+const ACCEPTED_CYCLES: &[(&str, &str, &str)] = &[
+    (
+        "crates/tools/commands",
+        "args context execution input storage",
+        "These modules only group files by topic. The files form no cycle, which a stricter test checks.",
+    ),
+    (
+        "crates/tools/squall",
+        "internal sut",
+        "`internal` only groups hidden files. A system needs one of them, for the faults of its workload.",
+    ),
+];
 
 struct Crate {
     layer: usize,

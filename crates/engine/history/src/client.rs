@@ -8,8 +8,6 @@ use std::fmt;
 
 use squall_system::ClientId;
 
-use crate::line::parse_prefixed_number;
-
 /// The most clients that a workload may have.
 pub const MAX_WORKLOAD_CLIENTS: u64 = 64;
 
@@ -80,6 +78,21 @@ impl fmt::Display for ClientName {
             None => write!(f, "c{}", self.0),
         }
     }
+}
+
+/// Parses a decimal number that has no sign and no leading zeros.
+#[must_use]
+pub fn parse_canonical_number(text: &str) -> Option<u64> {
+    let plain = text.bytes().all(|byte| byte.is_ascii_digit());
+    let canonical = text == "0" || !text.starts_with('0');
+    if plain && canonical { text.parse().ok() } else { None }
+}
+
+/// Parses the character `tag` followed by a decimal number without a sign or leading zeros. For
+/// example, `"n12"` with tag `'n'` yields 12.
+#[must_use]
+pub fn parse_prefixed_number(text: &str, tag: char) -> Option<u64> {
+    parse_canonical_number(text.strip_prefix(tag)?)
 }
 
 #[cfg(test)]

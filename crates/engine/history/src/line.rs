@@ -4,6 +4,7 @@ use bytes::Bytes;
 use squall_system::{Op, OpKind};
 
 use crate::client::ClientName;
+pub use crate::client::{parse_canonical_number, parse_prefixed_number};
 use crate::json::{FieldError, JsonFields};
 use crate::operation::OpId;
 
@@ -24,24 +25,9 @@ pub fn parse_op(line: JsonFields<'_>) -> Result<Option<Op>, FieldError> {
     Ok(Some(kind.to_op(key, expect, value)))
 }
 
-/// Parses the character `tag` followed by a decimal number without a sign or leading zeros. For
-/// example, `"n12"` with tag `'n'` yields 12.
-#[must_use]
-pub fn parse_prefixed_number(text: &str, tag: char) -> Option<u64> {
-    parse_canonical_number(text.strip_prefix(tag)?)
-}
-
 /// Parses an operation ID such as `c2.5`.
 #[must_use]
 pub fn parse_op_id(text: &str) -> Option<OpId> {
     let (client, number) = text.split_once('.')?;
     Some(OpId { client: ClientName::parse(client)?, number: parse_canonical_number(number)? })
-}
-
-/// Parses a decimal number that has no sign and no leading zeros.
-#[must_use]
-pub fn parse_canonical_number(text: &str) -> Option<u64> {
-    let plain = text.bytes().all(|byte| byte.is_ascii_digit());
-    let canonical = text == "0" || !text.starts_with('0');
-    if plain && canonical { text.parse().ok() } else { None }
 }
