@@ -100,7 +100,8 @@ fn each_of_three_defects_is_reported_and_tolerated_by_itself() {
 
     // The wrong value is only a symptom, and so has no ready-made entry.
     let entries = pasted_entries(&run(&tmp, "sweep merge all -v").stdout);
-    assert_eq!(SIGNATURES.map(|signature| entries.contains(signature)), [false, true, true]);
+    let has_entry = |signature| entries.contains(&format!("signatures = [\"{signature}"));
+    assert_eq!(SIGNATURES.map(has_entry), [false, true, true]);
 
     // The entry for one defect leaves the other two red.
     for tolerated in SIGNATURES {
