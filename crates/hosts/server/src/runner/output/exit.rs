@@ -8,10 +8,11 @@
 
 use squall_linux::Exit;
 use squall_system::{DiskError, HaltReason};
+use squall_trace::severity::Level;
 
 use super::log_lines::{
-    Level, first_record, has_exception, has_fatal_level, is_failure, is_goroutine_heading,
-    is_panic, is_runtime_error, matches_any, may_be_reason, only_gives_up, python_causes,
+    first_record, has_exception, has_fatal_level, is_failure, is_goroutine_heading, is_panic,
+    is_runtime_error, matches_any, may_be_reason, only_gives_up, python_causes,
 };
 use crate::description::ExpectedExits;
 

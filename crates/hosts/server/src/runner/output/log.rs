@@ -12,6 +12,7 @@ use squall_linux::{Exit, Observer, PathUse, ReportDevice, StallPlace, Stream};
 use squall_simulator::exit::MAX_SHUTDOWN_TIME;
 use squall_system::options::MILLISECOND;
 use squall_system::{DiskError, Nanos, NodeId, NodeStatus, Role};
+use squall_trace::severity::Level;
 use squall_trace::{Event, EventKind, abridge};
 
 use super::assertions;
@@ -19,7 +20,7 @@ use super::event_stream::EventStream;
 use super::exit::{LastWords, is_abort};
 use super::flood::FloodMeter;
 use super::log_lines::{
-    CPP_BANNER, EXPLANATION_WINDOW, Level, MAX_QUOTED_LETTERS, guess_fatal_line, has_fatal_level,
+    CPP_BANNER, EXPLANATION_WINDOW, MAX_QUOTED_LETTERS, guess_fatal_line, has_fatal_level,
     is_failure, is_panic, matches_any, may_be_reason, signature, test_signature, top_frame,
 };
 use super::message::Output;

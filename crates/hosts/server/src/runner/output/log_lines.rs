@@ -7,6 +7,7 @@
 use squall_system::diagnostics::format_truncated;
 use squall_system::options::MILLISECOND;
 use squall_system::{DiskError, Nanos};
+use squall_trace::severity::{HEADING_WORDS, Level};
 
 use crate::stacks::frame_function;
 use crate::template::Pattern;
@@ -95,47 +96,6 @@ const ERROR_FIELDS: [&str; 2] = ["error", "err"];
 
 /// The number of words of a wrapped error's cause that its summary keeps.
 const CAUSE_WORDS: usize = 4;
-
-/// The number of words at the start of a line among which its level is.
-const HEADING_WORDS: usize = 3;
-
-/// The severity that a log format gives to a line.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Level {
-    Harmless,
-    Error,
-    Fatal,
-}
-
-impl Level {
-    /// Parses a level's name, its initial, or its initial and a date, as in glog's `F0101`.
-    fn parse(word: &str) -> Option<Level> {
-        let name = match word.as_bytes() {
-            [_] => word.to_owned(),
-            [_, date @ ..] if date.len() >= 4 && date.iter().all(u8::is_ascii_digit) => {
-                word[..1].to_owned()
-            }
-            _ => word.to_lowercase(),
-        };
-        match name.as_str() {
-            "D" | "I" | "W" | "trace" | "debug" | "inf" | "info" | "wrn" | "warn" | "warning" => {
-                Some(Level::Harmless)
-            }
-            "E" | "err" | "error" | "severe" => Some(Level::Error),
-            "C" | "F" | "crit" | "critical" | "emer" | "fatal" | "ftl" | "panic" => {
-                Some(Level::Fatal)
-            }
-            _ => None,
-        }
-    }
-
-    /// Returns the level in the heading of `line`.
-    pub(crate) fn of(line: &str) -> Option<Level> {
-        let words = line.split([' ', '\t', '|', '[', ']', ':', '"', '=']);
-        let words = words.filter(|word| word.starts_with(char::is_alphabetic));
-        words.take(HEADING_WORDS).find_map(Level::parse)
-    }
-}
 
 /// Returns whether `line` has a level with which servers announce their exit.
 pub(crate) fn has_fatal_level(line: &str) -> bool {

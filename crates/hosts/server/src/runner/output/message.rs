@@ -6,9 +6,10 @@
 //! and belong together.
 
 use squall_system::Nanos;
+use squall_trace::severity::Level;
 use squall_trace::{LINE_SEPARATOR, abridge};
 
-use super::log_lines::{Level, MAX_QUOTED_LETTERS, is_panic, python_causes};
+use super::log_lines::{MAX_QUOTED_LETTERS, is_panic, python_causes};
 
 /// The line below which a Rust program lists the causes of an error.
 const CAUSES_HEADING: &str = "Caused by:";
