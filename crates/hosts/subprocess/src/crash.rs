@@ -3,6 +3,7 @@
 use std::process::ExitStatus;
 
 use squall_system::diagnostics::format_truncated;
+use squall_trace::severity::Level;
 use squall_trace::{LINE_SEPARATOR, Wording, abridge};
 
 const MAX_PLACE_BYTES: usize = 1024;
@@ -19,13 +20,12 @@ pub(crate) struct Crash {
 impl Crash {
     /// Extracts the cause of a crash from a process's exit status and stderr. Recognizes Go and
     /// Rust panics, and the exceptions of Python, Java and JavaScript. For other programs, the message
-    /// is the last line of stderr.
+    /// is all of `stderr` but the ordinary log.
     pub(crate) fn new(status: ExitStatus, stderr: &str) -> Crash {
         let lines: Vec<&str> = stderr.lines().filter(|line| !line.trim().is_empty()).collect();
         let found = go_panic(&lines).or_else(|| rust_panic(&lines));
         let found = found.or_else(|| python_exception(&lines)).or_else(|| java_exception(&lines));
-        let last_line = || (String::new(), Vec::from_iter(lines.last().copied()));
-        let (place, quoted) = found.unwrap_or_else(last_line);
+        let (place, quoted) = found.unwrap_or_else(|| (String::new(), unusual_lines(&lines)));
 
         let mut message = format!("the process ended with {status}");
         if !quoted.is_empty() {
@@ -97,6 +97,14 @@ fn java_exception<'a>(lines: &[&'a str]) -> Option<Found<'a>> {
     Some((String::new(), message.collect()))
 }
 
+/// Returns the `lines` other than the log records that are at most a warning. The last line alone may
+/// be `aborting`, whatever the cause was. If there are only such records, returns the last.
+fn unusual_lines<'a>(lines: &[&'a str]) -> Vec<&'a str> {
+    let is_unusual = |line: &&str| Level::of(line) != Some(Level::Harmless);
+    let unusual = Vec::from_iter(lines.iter().copied().filter(is_unusual));
+    if unusual.is_empty() { Vec::from_iter(lines.last().copied()) } else { unusual }
+}
+
 /// Returns the last two components of a path, which don't depend on the build directory.
 fn short_path(path: &str) -> &str {
     path.rmatch_indices('/').nth(1).map_or(path, |(slash, _)| &path[slash + 1..])
@@ -151,6 +159,8 @@ mod tests {
         let frame = "  File \"x.py\", line 9, in f";
         let java = "\tat kv.A.b(A.java:7)";
         for (stderr, expected) in [
+            ("INFO tick\nindex is lost\nWARN closing\naborting", "index is lost | aborting"),
+            ("INFO tick\nWARN index is lost", "WARN index is lost"),
             ("panic: a\n\tb\n\ngoroutine 1 [running]:", "panic: a | b"),
             ("thread 'main' panicked at src/a.rs:1:2:\na\nb\nnote: more", "a | b"),
             (
