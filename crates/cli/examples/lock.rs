@@ -1,7 +1,7 @@
 //! A single node with a lock that expires, and the workload that tests it.
 //!
-//! The variable `LOCK_WORKLOAD` removes the workload (`none`), or replaces it with an endless loop (`spin`)
-//! or a single client (`single`).
+//! The variable `LOCK_WORKLOAD` removes the workload (`none`), or replaces it with an endless loop (`spin`),
+//! a single client (`single`), one without checks (`unchecked`) or that of another feature (`other`).
 
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
@@ -157,6 +157,14 @@ fn main() -> ExitCode {
         Ok("none") => sut,
         Ok("single") => sut.with_workload(async |[client]| {
             ask(&client, "acquire".to_owned()).await;
+            Ok(())
+        }),
+        Ok("unchecked") => sut.with_workload(async |[client, _]| {
+            ask(&client, "acquire".to_owned()).await;
+            Ok(())
+        }),
+        Ok("other") => sut.with_workload(async |[client, _]| {
+            client.call(Op::call("queue", "pop")).await;
             Ok(())
         }),
         Ok("spin") => sut.with_workload(spin),

@@ -232,6 +232,19 @@ fn case_is_untested_once_the_system_lacks_what_revealed_its_bug() {
 }
 
 #[test]
+fn older_case_is_untested_without_an_event_that_its_rule_may_have_used() {
+    // A format before 1.4 has no record of what the system supported.
+    let mut case = saved_case(squall_bugs::find_by_id("no-fsync").unwrap(), 20_000);
+    case.failure_rate.as_mut().unwrap().unsupported = None;
+    case.scenario.expect.signatures = vec!["spec/sync-skipped".parse().unwrap()];
+
+    for (lost, is_needed) in [("raft.vote", true), ("raft.read", false)] {
+        let loss = Loss::all().find(|loss| loss.name() == lost).unwrap();
+        assert_eq!(is_blind(&verify(&case, &sut(FIX, loss), 20_000)), is_needed, "{lost}");
+    }
+}
+
+#[test]
 #[ignore = "slow"]
 fn nightly_no_loss_lets_the_case_of_any_bug_pass() {
     const MAX_EVENTS: u64 = 200_000;

@@ -115,6 +115,27 @@ fn case_is_untested_without_the_workload_that_it_needs() {
 }
 
 #[test]
+fn case_is_untested_with_another_workload() {
+    for (bug, workload, missing) in
+        [("no-margin", "unchecked", "assertion one-holder"), ("no-expiry", "other", "key lock")]
+    {
+        let tmp = project("workload-replaced");
+        record_failure(&tmp, "lock", bug);
+        let case = shrink(&tmp, "lock").replace(r#"verdict = "fail""#, r#"verdict = "pass""#);
+
+        tmp.write("bug.case.toml", &case);
+        let replaced = lock(&tmp, workload, "corpus verify --dir . --max-events 20k");
+        let output = Vec::from_iter(replaced.stdout.split_whitespace()).join(" ");
+        assert!(output.contains("UNTESTED"), "{case} {replaced:?}");
+        assert!(output.contains(&format!("no longer uses the {missing}")), "{case} {replaced:?}");
+
+        tmp.write("bug.case.toml", case.replace(&format!("inject-bug = \"{bug}\""), ""));
+        let fixed = lock(&tmp, "lock", "corpus verify --dir . --max-events 200k");
+        assert_eq!(fixed.code, 0, "{case} {fixed:?}");
+    }
+}
+
+#[test]
 fn case_that_does_not_need_the_workload_runs_without_it() {
     let tmp = project("workload-needless");
     record_failure(&tmp, "lock", "lost-writes");

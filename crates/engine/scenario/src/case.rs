@@ -5,7 +5,7 @@
 //! failing run is saved, its random faults are replaced by an explicit list.
 //!
 //! ```toml
-//! squall-case = "1.5"
+//! squall-case = "1.6"
 //! title = "A partitioned follower serves a stale read"
 //! expect = { verdict = "fail", signatures = ["linearizable/stale-read"] }
 //! seed = 3
@@ -47,7 +47,7 @@ use crate::syntax::quantity::write_seed;
 
 /// The version of the case format that is written. The parser accepts any version with the same
 /// major number.
-pub const CASE_VERSION: &str = "1.5";
+pub const CASE_VERSION: &str = "1.6";
 
 /// A saved run: a scenario, a seed and the expected verdict.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -121,6 +121,9 @@ pub struct FailureRate {
     /// The settings, kinds of fault or event, and IDs of faults that the system didn't support when
     /// the rate was measured. The bug doesn't need these. `None` in a format before 1.4.
     pub unsupported: Option<BTreeSet<String>>,
+    /// The assertion or the keys that the workload used in the runs that failed, such as `key lease`. A
+    /// run with none of them has a different workload.
+    pub exercised: BTreeSet<String>,
 }
 
 impl FailureRate {
@@ -267,7 +270,9 @@ impl Case {
             }
             write_key(&mut out, "origin", &origin);
         }
-        if let Some(FailureRate { of, failed, seeds, actions, unsupported }) = &self.failure_rate {
+        if let Some(FailureRate { of, failed, seeds, actions, unsupported, exercised }) =
+            &self.failure_rate
+        {
             let mut rate = serde_json::json!({ "failed": failed, "seeds": seeds });
             if let Some(guard) = of {
                 rate["of"] = guard.name().into();
@@ -277,6 +282,9 @@ impl Case {
             }
             if let Some(unsupported) = unsupported {
                 rate["unsupported"] = unsupported.iter().map(String::as_str).collect();
+            }
+            if !exercised.is_empty() {
+                rate["exercised"] = exercised.iter().map(String::as_str).collect();
             }
             write_key(&mut out, "failure-rate", &rate);
         }

@@ -150,6 +150,9 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
         /// The settings and faults of the case that the system didn't support during the measurement.
         /// If it no longer supports another, no seed counts toward a fix.
         "unsupported": list(text()),
+        /// The assertion or the keys that the workload used in the runs that failed. A seed with none of
+        /// them doesn't count toward a fix.
+        "exercised": list(text()),
         /// Ignored. Only formats before 1.4 have this key.
         "exemptions": one_or_more(text()),
     };
@@ -170,7 +173,7 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
         "events": int(0, MAX_INT_OPTION),
     };
     let case_properties = properties! {
-        /// The version of the case format: "1.5".
+        /// The version of the case format: "1.6".
         "squall-case": matching("^1\\.[0-9]+$"),
         /// A one-sentence summary of the behavior that the case demonstrates.
         "title": text(),

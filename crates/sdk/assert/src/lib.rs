@@ -62,7 +62,7 @@ macro_rules! always {
         $crate::always!($condition, $name, "`{}` is false", ::core::stringify!($condition))
     };
     ($condition:expr, $name:literal, $($message:tt)+) => {
-        if $crate::ENABLED && !$crate::holds($condition) {
+        if $crate::ENABLED && !$crate::holds($crate::name!($name), $condition) {
             $crate::violated($crate::name!($name), ::core::format_args!($($message)+));
         }
     };
@@ -122,6 +122,9 @@ pub const ENABLED: bool = cfg!(feature = "enabled");
 pub trait AssertionHandler: Send + Sync {
     /// Called when the condition of an [`always!`] is false.
     fn violated(&self, name: &'static str, message: fmt::Arguments<'_>);
+
+    /// Called when the condition of an [`always!`] is true.
+    fn held(&self, _name: &'static str) {}
 
     /// Called each time a [`sometimes!`] is evaluated. `is_reached` is the value of its condition.
     fn evaluated(&self, name: &'static str, is_reached: bool);
@@ -183,11 +186,18 @@ pub const fn checked_name(name: &'static str) -> &'static str {
     name
 }
 
-/// Returns its argument. Negating a condition directly would trigger lints in the caller's code.
+/// Returns the `condition` of an [`always!`], and tells the handler if it is true.
 #[doc(hidden)]
 #[must_use]
-#[inline(always)]
-pub const fn holds(condition: bool) -> bool {
+pub fn holds(name: &'static str, condition: bool) -> bool {
+    if condition {
+        // This is frequent, so borrow the handler instead of cloning it.
+        let _ = CURRENT.try_with(|current| {
+            if let Some(handler) = &*current.borrow() {
+                handler.held(name);
+            }
+        });
+    }
     condition
 }
 

@@ -252,7 +252,7 @@ fn origin_override(reader: &mut Reader, node: &Node) -> Option<(String, String)>
 
 fn failure_rate(reader: &mut Reader, node: &Node) -> Option<FailureRate> {
     // Formats before 1.4 have `exemptions`, which says nothing about a seed.
-    let keys = ["of", "failed", "seeds", "actions", "unsupported", "exemptions"];
+    let keys = ["of", "failed", "seeds", "actions", "unsupported", "exercised", "exemptions"];
     let table = reader.table(node, "`failure-rate`", &keys);
     let guards = GuardKind::ALL.map(|guard| (guard.name(), guard));
     let of = reader.optional(table, "of", |r, n| r.keyword(n, "guard", &guards));
@@ -262,7 +262,9 @@ fn failure_rate(reader: &mut Reader, node: &Node) -> Option<FailureRate> {
 
     let unsupported = reader.optional(table, "unsupported", |r, n| r.list(n, Reader::nonempty));
     let unsupported = unsupported.map(|names| names.into_iter().collect());
-    Some(FailureRate { of, failed, seeds, actions: actions.unwrap_or(0), unsupported })
+    let exercised = reader.optional(table, "exercised", |r, n| r.list(n, Reader::nonempty));
+    let exercised = exercised.into_iter().flatten().collect();
+    Some(FailureRate { of, failed, seeds, actions: actions.unwrap_or(0), unsupported, exercised })
 }
 
 fn recorded(reader: &mut Reader, node: &Node) -> Option<CaseRecording> {

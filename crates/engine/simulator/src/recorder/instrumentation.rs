@@ -64,6 +64,8 @@ struct State {
     clock_jumps: BTreeMap<NodeId, i64>,
     /// The coverage points that have been recorded at least once.
     evaluated: BTreeSet<&'static str>,
+    /// The assertions of the workload whose condition has been true.
+    held: BTreeSet<&'static str>,
     /// The random stream of each fault point on each node, or `None` if the point is disabled.
     fault_points: BTreeMap<(&'static str, NodeId), Option<RngStream>>,
 }
@@ -184,6 +186,11 @@ impl Instrumentation {
         self.state().clock_jumps.get(&node).copied().unwrap_or(0)
     }
 
+    /// Returns the names of the workload's assertions whose condition has been true.
+    pub(crate) fn held_assertions(&self) -> BTreeSet<&'static str> {
+        self.state().held.clone()
+    }
+
     pub(crate) fn push(&self, event: EventKind) {
         self.state().events.push(event);
         self.has_events.store(true, Relaxed);
@@ -195,6 +202,12 @@ impl squall_assert::AssertionHandler for Instrumentation {
         if let Some(node) = self.current_node() {
             let message = message.to_string().into();
             self.push(EventKind::AssertionFailed { node, name: name.into(), message });
+        }
+    }
+
+    fn held(&self, name: &'static str) {
+        if self.current_node() == Some(WORKLOAD) {
+            self.state().held.insert(name);
         }
     }
 

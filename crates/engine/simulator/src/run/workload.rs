@@ -141,10 +141,11 @@ impl Driver {
             if caller.is_idle()
                 && let Some(call) = running.next_call(index)
             {
-                match describe_mistake(world, &call) {
-                    Some(mistake) => return reject(world, &mistake),
-                    None => caller.call(world, call),
+                if let Some(mistake) = describe_mistake(world, &call) {
+                    return reject(world, &mistake);
                 }
+                world.conclusions.workload_keys.insert(call.op.key().clone());
+                caller.call(world, call);
             }
         }
     }

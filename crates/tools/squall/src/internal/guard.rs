@@ -8,11 +8,14 @@
 //!
 //! All costs are in events, so that every machine makes the same choice.
 
+use std::collections::BTreeSet;
+
 use squall_scenario::{
     Case, CaseOrigin, Expectation, FailureRate, GuardKind, KnownFailure, Scenario,
 };
 use squall_simulator::{EffectivePlan, RunReport, UnsupportedFeature, shrink};
 use squall_system::{RaftEventKinds, RestartContract};
+use squall_trace::text::format_bytes;
 use squall_trace::{CheckCategory, CheckId, FaultKind, SignaturePattern};
 
 use crate::Sut;
@@ -311,6 +314,31 @@ pub(crate) fn actions(run: &PlannedRun, report: &RunReport) -> u64 {
     effective_faults(run, report) + operations as u64
 }
 
+/// The start of an assertion's name among the things that a workload has [`exercised`].
+const ASSERTION: &str = "assertion ";
+
+/// Returns the keys that the workload has called in a run, and the assertion of the bug of `case` if that
+/// has held at least once.
+pub(crate) fn exercised(case: &Case, report: &RunReport) -> BTreeSet<String> {
+    let keys = report.workload_keys.iter().map(|key| format!("key {}", format_bytes(key)));
+    let locations = case.scenario.expect.signatures.iter().filter_map(SignaturePattern::location);
+    let assertions = locations.filter(|name| report.workload_assertions.contains(name));
+    keys.chain(assertions.map(|name| format!("{ASSERTION}{name}"))).collect()
+}
+
+/// Returns the part of `exercised` that best identifies a workload.
+///
+/// That is the assertion which found the bug. But a returned error has no name, and an assertion may
+/// only be evaluated when it fails. Some of the keys then stand in.
+fn most_specific(mut exercised: BTreeSet<String>) -> BTreeSet<String> {
+    const MAX_KEYS: usize = 8;
+
+    if exercised.iter().any(|name| name.starts_with(ASSERTION)) {
+        exercised.retain(|name| name.starts_with(ASSERTION));
+    }
+    exercised.into_iter().take(MAX_KEYS).collect()
+}
+
 /// The totals of some seeds of one guard.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Sample {
@@ -339,6 +367,8 @@ struct Candidate {
     sample: Sample,
     /// The fewest actions in a run that had the bug.
     actions: Option<u64>,
+    /// The keys that the workload has called in all of those runs, and the assertion if it has held in any.
+    exercised: Option<BTreeSet<String>>,
 }
 
 impl Candidate {
@@ -350,6 +380,11 @@ impl Candidate {
         let is_first = self.actions.is_none();
         let actions = actions(run, report);
         self.actions = Some(self.actions.map_or(actions, |fewest| fewest.min(actions)));
+
+        let exercised = exercised(case, report);
+        let common = self.exercised.get_or_insert_with(|| exercised.clone());
+        common.retain(|name| name.starts_with(ASSERTION) || exercised.contains(name));
+        common.extend(exercised.into_iter().filter(|name| name.starts_with(ASSERTION)));
 
         // The bug doesn't need what comes after its violation, and a fix often changes that part.
         let limits = &run.plan.scenario.limits;
@@ -402,7 +437,7 @@ pub fn measure(
     let mut candidates = Vec::new();
     for guard in guards {
         let sample = swept.filter(|_| guard.kind == GuardKind::Origin).unwrap_or_default();
-        candidates.push(Candidate { guard, sample, actions: None });
+        candidates.push(Candidate { guard, sample, actions: None, exercised: None });
     }
 
     // Spend the budget, until one guard has failed often enough.
@@ -437,13 +472,16 @@ pub fn measure(
 
 /// Stores the `best` guard and its failure rate in `case`.
 fn record(case: &mut Case, best: Candidate, sut: &Sut, budget: Budget) {
-    let Candidate { guard, sample: Sample { failed, seeds, .. }, actions } = best;
+    let Candidate { guard, sample: Sample { failed, seeds, .. }, actions, exercised } = best;
 
     // The seeds of an origin differ too much to be held to each other's conditions.
     let actions = actions.filter(|_| guard.kind != GuardKind::Origin).unwrap_or(0);
     let unsupported = Some(unsupported(case, sut).into_iter().map(|part| part.name).collect());
+
+    // The keys of a single run may be random, so that no other seed has them.
+    let exercised = most_specific(exercised.filter(|_| failed > 1).unwrap_or_default());
     case.failure_rate =
-        Some(FailureRate { of: Some(guard.kind), failed, seeds, actions, unsupported });
+        Some(FailureRate { of: Some(guard.kind), failed, seeds, actions, unsupported, exercised });
 
     // A weak guard keeps the others, for a longer measurement. An origin that is only named may
     // change, so it keeps the full run.

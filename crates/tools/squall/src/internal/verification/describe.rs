@@ -181,6 +181,9 @@ impl fmt::Display for Blindness {
             Blindness::NoWorkload => {
                 write!(f, "the saved run had a workload, which no longer runs or has fewer clients")
             }
+            Blindness::OtherWorkload(names) => {
+                write!(f, "the workload no longer uses the {}", names.join(" or the "))
+            }
             Blindness::Inconclusive(why) => write!(f, "{why}"),
             Blindness::Exempt(rule) => {
                 write!(f, "the exemption `{}` may hide the bug", rule.name())

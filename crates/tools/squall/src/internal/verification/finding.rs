@@ -5,7 +5,7 @@
 //! run, or if an exemption has excused the failure. Such a seed is *blind*.
 
 use squall_scenario::{Case, Requirement};
-use squall_simulator::RunReport;
+use squall_simulator::{RunReport, optional_raft_events};
 use squall_trace::{
     CheckId, Exemption, FaultKind, Inconclusive, Signature, SignaturePattern, Verdict, Violation,
     Wording,
@@ -44,6 +44,8 @@ pub enum Blindness {
     Unsupported(Unsupported),
     /// The failing run had a workload, which is now absent, turned off or smaller.
     NoWorkload,
+    /// The workload has used none of these assertions or keys, which the failing runs had.
+    OtherWorkload(Vec<String>),
     Inconclusive(Inconclusive),
     /// The bug's signature has occurred, but this exemption has excused it.
     Exempt(Exemption),
@@ -167,7 +169,7 @@ fn blindness(case: &Case, run: &PlannedRun, report: &RunReport) -> Option<Blindn
             return Some(reason);
         }
     }
-    if let Some(reason) = missed_step(case, run, report) {
+    if let Some(reason) = other_workload(case, report).or_else(|| missed_step(case, run, report)) {
         return Some(reason);
     }
 
@@ -184,6 +186,13 @@ fn lacks_workload(case: &Case, run: &PlannedRun) -> bool {
         return is_gone || clients == 0 || !scenario.workload.has_external_clients();
     }
     is_gone && case.scenario.workload.has_external_clients()
+}
+
+/// Returns a reason if the workload of a run is not the one that has found the bug of `case`.
+fn other_workload(case: &Case, report: &RunReport) -> Option<Blindness> {
+    let needed = &case.failure_rate.as_ref()?.exercised;
+    let is_other = !needed.is_empty() && needed.is_disjoint(&guard::exercised(case, report));
+    is_other.then(|| Blindness::OtherWorkload(needed.iter().cloned().collect()))
 }
 
 /// Returns the known failure that has ended a run early, unless it came with the bug of `case`. A failure
@@ -231,7 +240,16 @@ fn lost_support(case: &Case, run: &PlannedRun) -> Option<Unsupported> {
     unsupported.find(|part| match part.fault {
         Some(FaultKind::Crash | FaultKind::CrashLoop) => true,
         Some(_) => is_shrunk,
-        None => is_from_observer && part.name == guard::RAFT_EVENTS,
+        None if part.name == guard::RAFT_EVENTS => is_from_observer,
+        None => may_need_event(case, &part.name),
+    })
+}
+
+/// Returns `true` if the rule that found the bug of `case` misses some bugs without the events `name`.
+fn may_need_event(case: &Case, name: &str) -> bool {
+    case.scenario.expect.signatures.iter().any(|bug| {
+        let mut signatures = bug.checks().map(|check| Signature::new(check.name(), bug.kind()));
+        signatures.any(|found| optional_raft_events(&found).iter().any(|kind| kind.name() == name))
     })
 }
 
