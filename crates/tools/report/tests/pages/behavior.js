@@ -172,8 +172,11 @@ export function testInput() {
     const [operation] = (await textOf(tab, '#steps strong')).split(' ');
     assert.equal(await tab.evaluate(() => squall.events.find(({ seq }) => seq === squall.selected)?.op), operation);
 
-    await tab.focus('#recipe summary');
-    await press(tab, 'Tab', 'Enter');
+    await tab.focus('#plan summary');
+    await tab.keyboard.down('Shift');
+    await press(tab, 'Tab');
+    await tab.keyboard.up('Shift');
+    await press(tab, 'Enter');
     assert.match(await textOf(tab, '#selected'), /fault\.start|node\.crash/);
   }));
 

@@ -74,6 +74,7 @@ export function testOpening() {
 
     assert.ok((await textOf(tab, '#steps .decisive strong')).startsWith(`${op} get`));
     assert.ok(await isInPane(tab, '#steps .decisive', '#story'));
+    assert.ok(await isInPane(tab, '#recipe summary', '#story'));
   }));
 
   it('stall opens on its own report, and returns there', () => withReport(twoStalls(), async (tab) => {
