@@ -7,6 +7,8 @@
 //!   process may also create its Raft node again.
 //! * It may be restarted on a wiped or damaged disk, where a library must refuse to start.
 
+use std::hint::cold_path;
+
 use squall_history::Outcome;
 use squall_history::linearizability::AnomalyKind;
 use squall_system::{Nanos, NodeId, NodeSet, RaftEvent};
@@ -91,6 +93,8 @@ impl Checker {
         if !self.has_operator {
             return;
         }
+
+        cold_path();
 
         self.formation.observe(event);
         self.replicated.observe(event);

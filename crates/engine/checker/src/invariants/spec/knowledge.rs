@@ -10,6 +10,7 @@
 //! "send event" holds the sequence number of the event in which a message was sent.
 
 use std::collections::VecDeque;
+use std::hint::cold_path;
 
 use squall_system::MessageKind::{
     Append, AppendResponse, Heartbeat, HeartbeatResponse, Other, PreVote, PreVoteResponse, Propose,
@@ -582,6 +583,7 @@ impl Knowledge {
 
         // An opaque message may be a response to anything that its sender had received.
         if message.is_opaque {
+            cold_path();
             peer.is_opaque = true;
             self.has_opaque = true;
             peer.responded_to = peer.responded_to.max(message.responds_to);
@@ -640,6 +642,7 @@ impl Knowledge {
 
         self.term = self.term.max(term);
         if term > state.term || state.role == Role::Candidate {
+            cold_path();
             self.require_step_down((now, id), message, state);
         }
     }
@@ -653,6 +656,7 @@ impl Knowledge {
         self.election_timer.input(now, message.is_opaque || !(is_request || is_stale));
 
         if is_stale || matches!(message.kind, Vote | PreVote) {
+            cold_path();
             self.election_timer.last_disturbance = now.seq;
         }
     }

@@ -1,6 +1,8 @@
 //! A node's traffic with peers and clients: requests, replies, outgoing messages and the
 //! transport's notices about them.
 
+use std::hint::cold_path;
+
 use squall_environment::NetworkOptions;
 use squall_history::OpId;
 use squall_system::panics::catch_panic;
@@ -60,6 +62,7 @@ impl SimNode {
         self.durability.record_output();
 
         if let Err(error) = world.bounds().node("its message", to) {
+            cold_path();
             if to == OPERATOR && world.checker().has_operator() {
                 return world.send_operator_message(self.id, to, message);
             }
@@ -79,9 +82,11 @@ impl SimNode {
 
         self.charge_cpu(world, summary.bytes.into());
         if !self.role.was_ever_reported() {
+            cold_path();
             self.traffic.record_packet(to, world.now(), world.effective_plan.election_timeout());
         }
         if let Some(loss) = world.send((self.id, to), message, summary, report, self.cause) {
+            cold_path();
             self.report_delivery(world, to, report, false, loss);
         }
     }
