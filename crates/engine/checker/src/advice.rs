@@ -6,7 +6,8 @@ use squall_system::RaftVariation;
 
 /// The clause for a server that reports a write as durable without a sync.
 pub(crate) const SKIPS_SYNC: &str = "; declaring `skips-sync` allows this, which is safe if the \
-                                     server may lose acknowledged writes in a power failure";
+                                     server may lose acknowledged writes and votes in a power failure, \
+                                     which can give a term two leaders";
 
 /// The clause for a server's stale read.
 pub(crate) const STALE_READS: &str = "; declaring `stale-reads` allows this, which is safe if the \

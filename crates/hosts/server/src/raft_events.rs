@@ -91,7 +91,7 @@ impl ReportedFields {
             (
                 Conf,
                 !self.lacks_conf_index,
-                "`conf` had no `index`, so the steps and the results of membership changes are not tested",
+                "`conf` had no `index`, so the steps of membership changes and the replies to them are not tested",
             ),
             (
                 Apply,
