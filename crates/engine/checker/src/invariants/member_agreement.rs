@@ -60,6 +60,16 @@ pub(crate) fn compare(nodes: NodeSet, index: u64, replicas: &PerNode<Replica>) -
     let Some((&(first, expected), others)) = settled.split_first() else {
         return MemberComparison::Impossible;
     };
+    let mut members = nodes.intersection(expected.members()).iter();
+    if let Some(node) = members.find(|node| has_forgotten_members(&replicas[*node], index)) {
+        let message = format!(
+            "n{node} has restarted and applied up to index {}, but has reported no members, \
+             although n{first} has ({expected}); if it knows them, report `conf` after each recovery",
+            replicas[node].applied
+        );
+        return difference(message, [first, node], replicas);
+    }
+
     let mut result = MemberComparison::Impossible;
     for &(node, actual) in others {
         // A node that has been removed may never learn of that.
@@ -76,15 +86,33 @@ pub(crate) fn compare(nodes: NodeSet, index: u64, replicas: &PerNode<Replica>) -
              index {}: n{first} has ({expected}), and n{node} has ({actual})",
             replicas[node].applied
         );
-        let mut evidence = Vec::new();
-        for id in [first, node] {
-            evidence.push((id, replicas[id].since.configuration));
-            evidence.push((id, replicas[id].since.applied));
-        }
-        let violation = Violation::new(Kind::Diverged, message).with_events(&evidence);
-        return MemberComparison::Different(Box::new(violation));
+        return difference(message, [first, node], replicas);
     }
     result
+}
+
+/// Returns whether a replica has applied the log up to `index` without the configuration that it had
+/// before its restart. It is not behind, so waiting would not help it.
+fn has_forgotten_members(replica: &Replica, index: u64) -> bool {
+    replica.live
+        && replica.applied >= index.max(1)
+        && replica.had_configuration
+        && replica.configuration.is_none()
+}
+
+/// Returns the disagreement of two `nodes`, with the events that show their members and their progress.
+fn difference(
+    message: String,
+    nodes: [NodeId; 2],
+    replicas: &PerNode<Replica>,
+) -> MemberComparison {
+    let mut evidence = Vec::new();
+    for id in nodes {
+        evidence.push((id, replicas[id].since.configuration));
+        evidence.push((id, replicas[id].since.applied));
+    }
+    let violation = Violation::new(Kind::Diverged, message).with_events(&evidence);
+    MemberComparison::Different(Box::new(violation))
 }
 
 /// The members of the cluster, according to one of its nodes.

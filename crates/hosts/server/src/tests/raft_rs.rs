@@ -266,6 +266,16 @@ fn one_of_several_groups_can_be_observed() {
 }
 
 #[test]
+fn voter_that_restarts_without_members_is_found() {
+    let faults = "fault = [
+        { reconfigure = { at = '500ms', for = '60m', add = ['n4'] } },
+        { crash = { at = '1700ms', for = '100ms', node = 'n4' } },
+    ]";
+    assert_eq!(run_cluster("plain", 1, faults).report.verdict, Verdict::Pass);
+    run_cluster("no-members", 1, faults).assert_fails("member-agreement/diverged");
+}
+
+#[test]
 fn followers_that_miss_a_membership_change_are_found() {
     let addition = "fault = [{ reconfigure = { at = '500ms', for = '60m', add = ['n4'] } }]";
     for option in ["skip-change", "stale-members"] {
