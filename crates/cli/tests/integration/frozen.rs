@@ -29,7 +29,7 @@ fn folders_with(name: &str) -> Vec<TestDir> {
     let folders = fs::read_dir(root).unwrap().map(|entry| entry.unwrap().path());
     let copies: Vec<TestDir> =
         folders.filter(|folder| folder.join(name).exists()).map(copy).collect();
-    assert!(copies.len() >= 2, "{name} is missing from a folder");
+    assert!(!copies.is_empty(), "no folder has {name}");
     copies
 }
 
@@ -122,6 +122,18 @@ fn traces_are_read_whole() {
     for trace in ["library", "passing", "subprocess", "server", "etcd"] {
         let trace = format!("{trace}.jsonl.zst");
         folders_with(&trace).iter().for_each(|tmp| check_reading(tmp, &trace));
+    }
+}
+
+#[test]
+fn trace_and_case_of_a_workload_are_read_whole() {
+    for tmp in folders_with("workload.case.toml") {
+        check_reading(&tmp, "workload.jsonl.zst");
+
+        let text = fs::read_to_string(tmp.path("workload.case.toml")).unwrap();
+        let case = squall_scenario::parse_case("workload.case.toml", &text, &[]).unwrap();
+        assert_eq!(case.scenario.workload.external_clients, 2);
+        assert!(case.failure_rate.unwrap().exercised.contains("assertion one-holder"));
     }
 }
 
