@@ -77,7 +77,6 @@ fn with_sorted_reports(mut event: Value) -> Value {
 fn check_reading(tmp: &TestDir, trace: &str) {
     let lines = json_lines(&zstd::decode_all(&*fs::read(tmp.path(trace)).unwrap()).unwrap());
     let footer = lines.last().unwrap();
-    let of_kind = |kind: &str| lines.iter().filter(|line| line["k"] == kind).count();
 
     let listed = run(tmp, &format!("inspect {trace} --format json"), &[0]);
     let body = lines[1..].iter().filter(|line| line["k"] != "mark" && line["k"] != "end");
@@ -100,8 +99,11 @@ fn check_reading(tmp: &TestDir, trace: &str) {
         assert!(why.stdout.contains(footer["reason"].to_string().trim_matches('"')), "{why:?}");
     }
 
+    // A history has only the calls of the built-in clients.
+    let is_built_in = |line: &&Value| line["op"].as_str().is_some_and(|op| !op.starts_with('w'));
+    let calls = lines.iter().filter(|line| line["k"] == "op.invoke").filter(is_built_in).count();
     let history = run(tmp, &format!("export {trace} --to history"), &[0]).stdout;
-    assert_eq!(history.matches("\"op.invoke\"").count(), of_kind("op.invoke"), "{trace}");
+    assert_eq!(history.matches("\"op.invoke\"").count(), calls, "{trace}");
     run(tmp, &format!("export {trace} --to perfetto"), &[0]).json();
 }
 
