@@ -302,7 +302,7 @@ fn regression_test_for_a_stall_has_the_default_deadline() {
 
 #[test]
 #[ignore = "slow"]
-fn shrunk_stall_passes_once_the_bug_is_fixed() {
+fn nightly_shrunk_stall_passes_once_the_bug_is_fixed() {
     let tmp = TestDir::empty("shrunk-stall");
     let run = "run membership-storm --seed 0 --inject-bug removed-node-stops-early";
     let failure = expect(&tmp, 100, &format!("{run} --no-verify --trace failure.jsonl"));

@@ -523,7 +523,7 @@ fn shrink_stale_read(flags: &str) -> u64 {
 
 #[test]
 #[ignore = "slow"]
-fn failure_shrinks_to_a_case_that_fails_for_most_seeds() {
+fn nightly_failure_shrinks_to_a_case_that_fails_for_most_seeds() {
     shrink_stale_read("");
 }
 
