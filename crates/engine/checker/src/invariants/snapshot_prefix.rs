@@ -4,7 +4,7 @@
 //! entries that its snapshot covers. After a restart, its state must therefore reach the start of its
 //! log.
 
-use squall_system::RaftEvent;
+use squall_system::{RaftEvent, RaftTerm};
 
 use crate::replica::Replica;
 use crate::state_digests::{Mismatch, Source};
@@ -24,8 +24,8 @@ invariant! {
     }
 }
 
-/// Reports that two state digests for the same index differ, where at least one of them comes from
-/// a snapshot or from recovery.
+/// Reports that two states for the same index differ in their digests or terms, where at least one of
+/// them comes from a snapshot or from recovery.
 pub(crate) fn report(mismatch: &Mismatch, violations: &mut ViolationLog) {
     let Mismatch { index, old, new } = mismatch;
     let (holder, other) = if new.source == Source::Applied { (old, new) } else { (new, old) };
@@ -35,13 +35,18 @@ pub(crate) fn report(mismatch: &Mismatch, violations: &mut ViolationLog) {
         Source::Recovered => "the recovered state",
     };
 
-    let message = format!(
+    let mut message = format!(
         "{} at index {index} on n{} differs from {} at that index on n{}",
         name(holder.source),
         holder.node,
         name(other.source),
         other.node
     );
+    if let Some((term, expected)) = holder.term.zip(other.term)
+        && term != expected
+    {
+        message += &format!(": its term is {} instead of {}", RaftTerm(term), RaftTerm(expected));
+    }
     violations.report(Kind::Differs, &mismatch.evidence(), message);
 }
 

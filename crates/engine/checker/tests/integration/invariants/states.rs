@@ -71,7 +71,9 @@ fn snapshot_matches_applied_state() {
     applied().report(2, installed(11)).assert_violation(differs);
     // The snapshot has the right digest but the wrong term.
     let other = RaftEvent::SnapshotInstalled { index: 1, term: Some(2), digest: Some(10) };
-    applied().report(2, other).assert_violation(differs);
+    let mut run = applied();
+    run.report(2, other).assert_violation(differs);
+    assert!(run.checker.violations()[0].message.ends_with(": its term is 2 instead of 1"));
     // The snapshot is reported before the entry is applied.
     Run::new().report(2, installed(11)).apply(1, 1, 1, 10).assert_violation(differs);
     // The snapshot is recovered from disk.
