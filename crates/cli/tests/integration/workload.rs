@@ -65,6 +65,14 @@ fn sweep_passes_the_correct_lock_and_finds_each_bug() {
 }
 
 #[test]
+fn number_of_clients_cannot_be_overridden() {
+    let tmp = project("workload-override");
+    let result = lock(&tmp, "lock", "run clocks.toml --set workload.external-clients=5");
+    assert_eq!(result.code, 2, "{result:?}");
+    assert!(result.stderr.contains("`workload.external-clients` can't be set"), "{result:?}");
+}
+
+#[test]
 fn trace_of_a_failure_is_explained_replayed_and_checked() {
     let tmp = project("workload-trace");
     record_failure(&tmp, "lock", "ignored-renewal");

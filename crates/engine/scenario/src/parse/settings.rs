@@ -314,6 +314,10 @@ impl SettingsCheck<'_> {
                 };
                 self.reader.error("S033", message, span, label).help =
                     Some(UNSUPPORTED_HELP.to_owned());
+            } else if key == "workload.external-clients" {
+                let label = "the function given to `Sut::with_workload` determines its clients";
+                self.reader.error("S033", format!("`{key}` can't be set"), span, label).help =
+                    Some("change that function, or set `workload.external=false`".to_owned());
             } else if let Some(reason) = why_unused(key, scenario) {
                 self.reader.error("S033", format!("`{key}` would have no effect"), span, reason);
             }
