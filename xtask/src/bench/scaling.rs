@@ -74,6 +74,8 @@ enum Input {
     Go,
     /// `squall-adapters`, which replaces `squall`.
     Adapters,
+    /// The example `lock`, which has a workload and replaces `squall`.
+    Lock,
 }
 
 /// The amount to which a cost should be proportional.
@@ -136,10 +138,12 @@ fn simulations() -> Vec<Row> {
         triggers("coverage triggers for {n} s", r#"{ coverage = "disk-full" }"#),
         triggers("event triggers for {n} s", r#""k:msg.send node:n9""#),
         triggers("text triggers for {n} s", r#""no-such-text""#),
+        triggers("pattern triggers for {n} s", r#""(no|such)-text$""#),
         triggers("counting triggers for {n} s", r#"{ event = "k:msg.send", nth = 100000000 }"#),
         longer("different triggers for {n} s", 60, Input::Script, "triggers.toml"),
         longer("index triggers for {n} s", 60, Input::IndexScript, "triggers.toml"),
         longer("call triggers for {n} s", 20, Input::CallTriggers, "triggers.toml --sut exec:./kv"),
+        longer("workload of {n} s", 100, Input::Lock, "light.toml --set cluster.nodes=1"),
         route("route: tokio, {n} s", Input::Adapters, "openraft-0.9"),
         route("route: Go, {n} s", Input::Go, "exec:./kv"),
         route("route: subprocess, {n} s", Input::Python, "exec:python3 -S adapter.py"),
@@ -350,6 +354,11 @@ impl Input {
                     .quiet()
                     .run()?;
                 return Ok(repo::target_dir().join("debug/squall-adapters"));
+            }
+            Input::Lock => {
+                let _root = sh.push_dir(repo::root());
+                cmd!(sh, "cargo build -q --profile test --example lock").quiet().run()?;
+                return Ok(repo::target_dir().join("debug/examples/lock"));
             }
         }
         Ok(squall.to_owned())
