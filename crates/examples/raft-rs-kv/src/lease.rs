@@ -3,7 +3,7 @@
 //! One client at a time holds the lease. Each grant has a higher token than all earlier ones, so
 //! another service can reject the requests of a former holder.
 //!
-//! Clocks differ between nodes, so the replicated state has no times. Every node runs a [`Timer`] of
+//! Clocks differ between nodes, so the replicated state has no times. Every node runs a `Timer` of
 //! its own instead, from the moment at which it learns of a grant or a renewal. When the leader's timer
 //! runs out, it proposes the expiry. A node that has just restarted or received a snapshot waits the
 //! full time again, so the lease may last longer than promised, but never shorter.

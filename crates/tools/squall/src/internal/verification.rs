@@ -5,9 +5,9 @@
 //! other seeds -> finding -+                      +-> describe
 //! ```
 //!
-//! The saved seed runs first. If it doesn't have the case's bug, a [search](search) runs other seeds of
-//! the case's [guards](super::guard). One function says what each seed [shows](finding), another
-//! [decides](outcome), and the [wording](describe) is apart from both.
+//! The saved seed runs first. If it doesn't have the case's bug, a search runs other seeds of
+//! the case's [guards](super::guard). One function says what each seed shows (`finding`), another
+//! decides (`outcome`), and the wording (`describe`) is apart from both.
 //!
 //! No number of seeds shows that a bug is gone. A pass therefore says how many failures the bug would
 //! have caused, and the case is untested if that is less than one.
