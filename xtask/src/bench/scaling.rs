@@ -347,22 +347,19 @@ impl Input {
                 let build = cmd!(sh, "go -C {module} run ./cmd/squall-go build -o {program}");
                 build.arg("./examples/kv").quiet().run()?;
             }
-            Input::Adapters => {
-                // The `test` profile optimizes enough to show a growth, and builds much faster.
-                let _root = sh.push_dir(repo::root());
-                cmd!(sh, "cargo build -q --profile test --package squall-adapters")
-                    .quiet()
-                    .run()?;
-                return Ok(repo::target_dir().join("debug/squall-adapters"));
-            }
-            Input::Lock => {
-                let _root = sh.push_dir(repo::root());
-                cmd!(sh, "cargo build -q --profile test --example lock").quiet().run()?;
-                return Ok(repo::target_dir().join("debug/examples/lock"));
-            }
+            Input::Adapters => return build(sh, "--package=squall-adapters", "squall-adapters"),
+            Input::Lock => return build(sh, "--example=lock", "examples/lock"),
         }
         Ok(squall.to_owned())
     }
+}
+
+/// Builds the program that `selection` names for Cargo, and returns the full path of its `file`.
+fn build(sh: &Shell, selection: &str, file: &str) -> Result<PathBuf> {
+    // The `test` profile optimizes enough to show a growth, and builds much faster.
+    let _root = sh.push_dir(repo::root());
+    cmd!(sh, "cargo build -q --profile test {selection}").quiet().run()?;
+    Ok(repo::target_dir().join("debug").join(file))
 }
 
 fn command<'a>(sh: &'a Shell, program: &Path, arguments: &str) -> Result<Cmd<'a>> {
