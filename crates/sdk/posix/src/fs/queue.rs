@@ -3,10 +3,11 @@
 //! Changes to the cache happen one at a time, and are quick. A sync is slow, and holds up only its own
 //! caller: others can write, rename and sync in the meantime, as on Linux.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 
 use squall_system::{DiskFailure, FileEffect, Nanos};
 
+use super::change::Action;
 use super::{Change, FileSystem, Result};
 
 /// The effects of a change. The host applies them to the simulated disk, and then calls
@@ -40,8 +41,8 @@ struct InFlight<W> {
 pub struct DiskQueue<W> {
     /// The change to the cache that is in flight.
     change: Option<InFlight<W>>,
-    /// The syncs in flight, by their tokens.
-    syncs: BTreeMap<u64, InFlight<W>>,
+    /// The syncs in flight with their tokens, oldest first.
+    syncs: Vec<(u64, InFlight<W>)>,
     /// The completed submissions, each with its failure. A sync stays here while `change` is in
     /// flight, because a failed one reloads its file from the disk, which is then ahead of the cache.
     completed: VecDeque<(InFlight<W>, Option<DiskFailure>)>,
@@ -54,7 +55,7 @@ impl<W> Default for DiskQueue<W> {
     fn default() -> Self {
         DiskQueue {
             change: None,
-            syncs: BTreeMap::new(),
+            syncs: Vec::new(),
             completed: VecDeque::new(),
             submissions: Vec::new(),
             last_token: 0,
@@ -82,6 +83,14 @@ impl<W> DiskQueue<W> {
     /// Panics unless the queue [accepts a change](Self::accepts_change).
     pub fn start(&mut self, mut change: Change, waiter: W) -> u64 {
         assert!(self.accepts_change(), "another change is in flight");
+        // A plain sync is frequent, and has nothing to split off.
+        if matches!(change.action, Action::Sync(_))
+            && matches!(change.effects(), [effect] if effect.is_sync())
+        {
+            self.start_sync(change, waiter);
+            return self.last_token;
+        }
+
         match change.split_off_sync() {
             Some(sync) if change.effects().is_empty() => self.start_sync(sync, waiter),
             sync => {
@@ -94,7 +103,7 @@ impl<W> DiskQueue<W> {
 
     fn start_sync(&mut self, mut change: Change, waiter: W) {
         self.submit(&mut change);
-        self.syncs.insert(self.last_token, InFlight { change, sync: None, waiter });
+        self.syncs.push((self.last_token, InFlight { change, sync: None, waiter }));
     }
 
     fn submit(&mut self, change: &mut Change) {
@@ -104,8 +113,8 @@ impl<W> DiskQueue<W> {
     }
 
     /// Returns the submissions that have started since the last call, in order.
-    pub fn take_submissions(&mut self) -> Vec<Submission> {
-        std::mem::take(&mut self.submissions)
+    pub fn drain_submissions(&mut self) -> impl Iterator<Item = Submission> {
+        self.submissions.drain(..)
     }
 
     /// Records that the disk has completed the submission with this `token`. The host must then call
@@ -115,7 +124,8 @@ impl<W> DiskQueue<W> {
     ///
     /// Panics if the submission is not in flight.
     pub fn complete(&mut self, token: u64, failure: Option<DiskFailure>) {
-        if let Some(sync) = self.syncs.remove(&token) {
+        if let Some(position) = self.syncs.iter().position(|(other, _)| *other == token) {
+            let (_, sync) = self.syncs.remove(position);
             self.completed.push_back((sync, failure));
         } else {
             let change = self.change.take().expect("a change is in flight");
@@ -129,8 +139,7 @@ impl<W> DiskQueue<W> {
         if let Some(change) = self.change.take() {
             self.completed.push_front((InFlight { sync: None, ..change }, None));
         }
-        let syncs = std::mem::take(&mut self.syncs).into_values();
-        self.completed.extend(syncs.map(|sync| (sync, None)));
+        self.completed.extend(self.syncs.drain(..).map(|(_, sync)| (sync, None)));
     }
 
     /// Applies the next completed change to `files`, unless another change is in flight. Its caller

@@ -56,10 +56,10 @@ impl Process {
             waiter.disk_result.set(Some(result));
             self.make_runnable(&waiter, usize::MAX);
         }
-        self.submit(queue.take_submissions());
+        self.submit(queue.drain_submissions());
     }
 
-    fn submit(&self, submissions: Vec<Submission>) {
+    fn submit(&self, submissions: impl Iterator<Item = Submission>) {
         for Submission { token, effects } in submissions {
             self.node.push(Effect::Submit { token, effects });
         }
@@ -105,7 +105,7 @@ impl Thread {
     fn perform(&self, change: Change) -> Result<u64, Errno> {
         let process = self.process();
         process.disk.queue.borrow_mut().start(change, self.handle());
-        process.submit(process.disk.queue.borrow_mut().take_submissions());
+        process.submit(process.disk.queue.borrow_mut().drain_submissions());
 
         self.suspend(Some(Wait::Disk), None);
         self.disk_result.take().expect("the change has ended")

@@ -104,7 +104,7 @@ impl Kernel {
 
     /// Returns the submissions of the changes that have started since the last call, in order.
     pub fn take_submissions(&mut self) -> Vec<Submission> {
-        self.disk.queue.take_submissions()
+        self.disk.queue.drain_submissions().collect()
     }
 
     /// Ends the submission with this `token`, which the simulated disk has completed.
