@@ -4,13 +4,13 @@ use std::mem::offset_of;
 
 use libc::*;
 use squall_posix::net::Network;
+use squall_posix::socket::MAX_DATAGRAM_BYTES;
 use squall_system::Nanos;
 
 use super::Open;
 use super::io::{Source, read_vectors};
 use super::sockets::{read_address, write_address};
 use crate::abi::{Address, Fd, IoVector, Pointer, Wire, structs};
-use crate::kernel::objects::inet::MAX_DATAGRAM_BYTES;
 use crate::kernel::objects::interfaces;
 use crate::kernel::objects::socket::{Credentials, Family, Message, Socket, SocketAddress};
 use crate::kernel::objects::unix::{self, InFlight};
@@ -305,9 +305,9 @@ impl Kernel {
                 inet.write(&mut self.net, &source.part(offset, len)?)?;
             }
             (Family::Inet(_), _) if len > MAX_DATAGRAM_BYTES => return errno(EMSGSIZE),
-            (Family::Inet(inet), None) => inet.send_datagram(self, None, &source.part(0, len)?)?,
+            (Family::Inet(inet), None) => self.send_datagram(inet, None, &source.part(0, len)?)?,
             (Family::Inet(inet), Some(SocketAddress::Inet(to))) => {
-                inet.send_datagram(self, Some(to), &source.part(0, len)?)?;
+                self.send_datagram(inet, Some(to), &source.part(0, len)?)?;
             }
             (Family::Inet(_), Some(_)) => return errno(EAFNOSUPPORT),
             (Family::Unix(_), _) if !is_stream && len > unix::BUFFER_BYTES as u64 => {

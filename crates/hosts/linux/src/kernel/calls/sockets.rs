@@ -1,15 +1,13 @@
 //! The calls that create, name, connect and configure sockets.
 
 use libc::*;
+use squall_posix::socket::{InetSocket, MAX_OPTION_BYTES, Protocol};
 
 use super::{Open, check_flags};
 use crate::abi::{Address, Fd, Pointer, Wire, structs};
 use crate::kernel::objects::descriptor::Object;
-use crate::kernel::objects::inet::{InetSocket, Protocol};
 use crate::kernel::objects::interfaces::RouteSocket;
-use crate::kernel::objects::socket::{
-    Credentials, Family, MAX_OPTION_BYTES, Socket, SocketAddress,
-};
+use crate::kernel::objects::socket::{Credentials, Family, Socket, SocketAddress};
 use crate::kernel::objects::unix::{UnixName, UnixSocket};
 use crate::kernel::{Break, Call, CallResult, Kernel, errno};
 
@@ -135,7 +133,7 @@ impl Kernel {
         self.open_descriptor(call, fd)?.with_socket(|socket| {
             match (&mut socket.family, read_address(call, address, len)?) {
                 (Family::Inet(inet), SocketAddress::Inet(address)) => {
-                    inet.bind(self, address, &socket.options)?;
+                    self.with_binding(inet, |inet, net| inet.bind(net, address, &socket.options))?;
                 }
                 (Family::Inet(_), _) => return errno(EAFNOSUPPORT),
                 (Family::Unix(unix), SocketAddress::Unix(name)) => {
@@ -179,7 +177,7 @@ impl Kernel {
 
     pub(super) fn sys_listen(&mut self, call: Call, fd: Fd, _backlog: i32) -> CallResult {
         self.open_descriptor(call, fd)?.with_socket(|socket| match &mut socket.family {
-            Family::Inet(inet) => inet.listen(self, call),
+            Family::Inet(inet) => self.listen(call, inet),
             Family::Unix(unix) => unix.listen(),
             Family::Netlink(_) => errno(EOPNOTSUPP),
         })?;
@@ -199,7 +197,7 @@ impl Kernel {
 
         let result = open.with_socket(|socket| match (&mut socket.family, to) {
             (Family::Inet(inet), SocketAddress::Inet(to)) => {
-                let result = inet.connect(self, to);
+                let result = self.connect(inet, to);
                 socket.apply_options(&mut self.net);
                 result
             }
@@ -245,7 +243,7 @@ impl Kernel {
 
         let accepted = open.with_socket(|socket| {
             let family = match &socket.family {
-                Family::Inet(inet) => Family::Inet(inet.accept(self)?),
+                Family::Inet(inet) => Family::Inet(inet.accept(&mut self.net)?),
                 Family::Unix(unix) => Family::Unix(unix.accept()?),
                 Family::Netlink(_) => return errno(EOPNOTSUPP),
             };
@@ -269,7 +267,7 @@ impl Kernel {
         let result =
             self.open_descriptor(call, fd)?.with_socket(|socket| match &mut socket.family {
                 _ if !matches!(how, SHUT_RD | SHUT_WR | SHUT_RDWR) => errno(EINVAL),
-                Family::Inet(inet) => inet.shut_down(&mut self.net, how),
+                Family::Inet(inet) => Ok(inet.shut_down(&mut self.net, how)?),
                 Family::Unix(unix) => {
                     unix.shut_down(how);
                     Ok(())
@@ -342,7 +340,7 @@ impl Kernel {
             }
             _ => {
                 check_level(socket, level)?;
-                socket.options.get(level, name)
+                Ok(socket.options.get(level, name)?)
             }
         })?;
 
@@ -371,7 +369,7 @@ impl Kernel {
                 let process = unix.peer_process().unwrap_or(0);
                 return Ok(Credentials::of(process, self.user).encode());
             }
-            _ => return socket.options.get(SOL_SOCKET, name),
+            _ => return Ok(socket.options.get(SOL_SOCKET, name)?),
         };
 
         Ok(number.encode())

@@ -6,11 +6,11 @@ use std::fmt::Write;
 use std::net::SocketAddrV4;
 
 use squall_posix::net::address_of;
+use squall_posix::socket::Protocol;
 use squall_system::options::{MILLISECOND, SECOND};
 use squall_system::{NodeId, NodeSet};
 
 use super::descriptor::{Object, Shared};
-use super::inet::Protocol;
 use super::process::{Family, ProcessId, ThreadId};
 use super::socket::{self, Socket};
 use crate::abi::{Fd, Limit};

@@ -1,83 +1,16 @@
-//! The parts that all kinds of socket have in common: addresses, options and messages.
+//! The parts that all kinds of socket have in common: addresses and messages.
 
-use std::collections::BTreeMap;
 use std::net::{Ipv4Addr, SocketAddrV4};
 
 use libc::*;
-use squall_posix::net::{Keepalive, Network, Readiness, Timeouts};
-use squall_system::Nanos;
-use squall_system::options::{MILLISECOND, SECOND};
+use squall_posix::net::{Network, Readiness};
+use squall_posix::socket::{InetSocket, Options};
 
-use super::inet::InetSocket;
 use super::interfaces::RouteSocket;
 use super::process::ProcessId;
 use super::unix::{InFlight, UnixSocket};
-use crate::abi::{Time, Timeval, Wire, structs};
+use crate::abi::{Wire, structs};
 use crate::kernel::{Break, CallResult, Kernel, errno};
-
-/// The length of the longest option that is stored.
-pub(crate) const MAX_OPTION_BYTES: u64 = 64;
-
-/// The size of a socket's buffers, as it is reported by default.
-const BUFFER_BYTES: i32 = 256 << 10;
-
-/// The smallest size that can be set for a socket's buffers.
-const MIN_BUFFER_BYTES: i32 = 4608;
-
-/// The largest values of `TCP_KEEPIDLE` and `TCP_KEEPINTVL`, of `TCP_KEEPCNT` and `TCP_SYNCNT`, and
-/// of `TCP_LINGER2`.
-const MAX_KEEPALIVE_SECONDS: i32 = 32767;
-const MAX_RETRIES: i32 = 127;
-const MAX_CLOSED_SECONDS: i32 = 120;
-
-/// The longest wait between two of Linux's attempts to connect.
-const MAX_CONNECT_BACKOFF: Nanos = 120 * SECOND;
-
-/// The options that can be set, by level and name, with their default values.
-///
-/// The options for timeouts and keepalive, the two for reusing addresses, the two that ask for
-/// control messages and `SO_LINGER` with a time of 0 have their effect. The others are only
-/// remembered. The book's page on a server's limits names those that a program could notice.
-const OPTIONS: &[(i32, i32, i32)] = &[
-    (SOL_SOCKET, SO_BROADCAST, 0),
-    (SOL_SOCKET, SO_BUSY_POLL, 0),
-    (SOL_SOCKET, SO_DONTROUTE, 0),
-    (SOL_SOCKET, SO_KEEPALIVE, 0),
-    (SOL_SOCKET, SO_LINGER, 0),
-    (SOL_SOCKET, SO_OOBINLINE, 0),
-    (SOL_SOCKET, SO_PASSCRED, 0),
-    (SOL_SOCKET, SO_PRIORITY, 0),
-    (SOL_SOCKET, SO_RCVBUF, BUFFER_BYTES),
-    (SOL_SOCKET, SO_RCVTIMEO, 0),
-    (SOL_SOCKET, SO_REUSEADDR, 0),
-    (SOL_SOCKET, SO_REUSEPORT, 0),
-    (SOL_SOCKET, SO_SNDBUF, BUFFER_BYTES),
-    (SOL_SOCKET, SO_SNDTIMEO, 0),
-    (IPPROTO_IP, IP_BIND_ADDRESS_NO_PORT, 0),
-    (IPPROTO_IP, IP_FREEBIND, 0),
-    (IPPROTO_IP, IP_MTU_DISCOVER, 1),
-    (IPPROTO_IP, IP_MULTICAST_ALL, 1),
-    (IPPROTO_IP, IP_MULTICAST_LOOP, 1),
-    (IPPROTO_IP, IP_MULTICAST_TTL, 1),
-    (IPPROTO_IP, IP_PKTINFO, 0),
-    (IPPROTO_IP, IP_RECVERR, 0),
-    (IPPROTO_IP, IP_TOS, 0),
-    (IPPROTO_IP, IP_TTL, 64),
-    (IPPROTO_TCP, TCP_CORK, 0),
-    (IPPROTO_TCP, TCP_DEFER_ACCEPT, 0),
-    (IPPROTO_TCP, TCP_FASTOPEN, 0),
-    (IPPROTO_TCP, TCP_KEEPCNT, 9),
-    (IPPROTO_TCP, TCP_KEEPIDLE, 7200),
-    (IPPROTO_TCP, TCP_KEEPINTVL, 75),
-    (IPPROTO_TCP, TCP_LINGER2, 60),
-    (IPPROTO_TCP, TCP_MAXSEG, 32768),
-    (IPPROTO_TCP, TCP_NODELAY, 0),
-    (IPPROTO_TCP, TCP_NOTSENT_LOWAT, 0),
-    (IPPROTO_TCP, TCP_QUICKACK, 1),
-    (IPPROTO_TCP, TCP_SYNCNT, 6),
-    (IPPROTO_TCP, TCP_USER_TIMEOUT, 0),
-    (IPPROTO_TCP, TCP_WINDOW_CLAMP, 0),
-];
 
 structs! {
     /// `struct sockaddr_in`.
@@ -102,12 +35,6 @@ structs! {
         process: ProcessId,
         user: u32,
         group: u32,
-    }
-
-    /// `struct linger`.
-    struct Linger {
-        is_enabled: i32,
-        seconds: i32,
     }
 }
 
@@ -174,114 +101,6 @@ impl SocketAddress {
     }
 }
 
-/// The options that have been set on a socket, by level and name.
-#[derive(Clone, Default)]
-pub(crate) struct Options(BTreeMap<(i32, i32), Vec<u8>>);
-
-impl Options {
-    fn default_value(level: i32, name: i32) -> CallResult<Vec<u8>> {
-        let option = OPTIONS.iter().find(|option| (option.0, option.1) == (level, name));
-        let (_, _, value) = option.ok_or(Break::Errno(ENOPROTOOPT))?;
-        Ok(match (level, name) {
-            (SOL_SOCKET, SO_RCVTIMEO | SO_SNDTIMEO) => Timeval::default().encode(),
-            (SOL_SOCKET, SO_LINGER) => Linger::default().encode(),
-            _ => value.encode(),
-        })
-    }
-
-    pub(crate) fn get(&self, level: i32, name: i32) -> CallResult<Vec<u8>> {
-        match self.0.get(&(level, name)) {
-            Some(value) => Ok(value.clone()),
-            None => Self::default_value(level, name),
-        }
-    }
-
-    pub(crate) fn set(&mut self, level: i32, name: i32, mut value: Vec<u8>) -> CallResult<()> {
-        let len = Self::default_value(level, name)?.len();
-
-        // The options of the IP level may also be given as one byte.
-        if value.len() < len && level != IPPROTO_IP {
-            return errno(EINVAL);
-        }
-        value.resize(len, 0);
-
-        let number = i32::decode(&value).unwrap_or(0);
-        let value = match (level, name) {
-            // Linux doubles the size, to leave room for its own bookkeeping.
-            (SOL_SOCKET, SO_RCVBUF | SO_SNDBUF) => {
-                number.saturating_mul(2).max(MIN_BUFFER_BYTES).encode()
-            }
-            (SOL_SOCKET, SO_BROADCAST | SO_KEEPALIVE | SO_REUSEADDR | SO_REUSEPORT)
-            | (IPPROTO_TCP, TCP_CORK | TCP_NODELAY) => i32::from(number != 0).encode(),
-            (IPPROTO_TCP, TCP_KEEPIDLE | TCP_KEEPINTVL)
-                if !(1..=MAX_KEEPALIVE_SECONDS).contains(&number) =>
-            {
-                return errno(EINVAL);
-            }
-            (IPPROTO_TCP, TCP_KEEPCNT | TCP_SYNCNT) if !(1..=MAX_RETRIES).contains(&number) => {
-                return errno(EINVAL);
-            }
-            (IPPROTO_TCP, TCP_USER_TIMEOUT) if number < 0 => return errno(EINVAL),
-            (IPPROTO_TCP, TCP_LINGER2) if number == 0 => Self::default_value(level, name)?,
-            (IPPROTO_TCP, TCP_LINGER2) => number.clamp(-1, MAX_CLOSED_SECONDS).encode(),
-            _ => value,
-        };
-
-        self.0.insert((level, name), value);
-        Ok(())
-    }
-
-    fn value<T: Wire>(&self, name: i32) -> Option<T> {
-        T::decode(self.0.get(&(SOL_SOCKET, name))?)
-    }
-
-    pub(crate) fn is_enabled(&self, level: i32, name: i32) -> bool {
-        self.0.get(&(level, name)).is_some_and(|value| value.iter().any(|byte| *byte != 0))
-    }
-
-    /// Returns the value of `SO_RCVTIMEO` or `SO_SNDTIMEO`.
-    pub(crate) fn timeout(&self, name: i32) -> Option<Nanos> {
-        self.value::<Timeval>(name)?.to_nanos().filter(|timeout| *timeout > 0)
-    }
-
-    /// Returns the value of a TCP option, or 0 if it is negative.
-    fn tcp_number(&self, name: i32) -> u64 {
-        let value = self.get(IPPROTO_TCP, name).ok().and_then(|value| i32::decode(&value));
-        u64::try_from(value.expect("the option is an integer")).unwrap_or(0)
-    }
-
-    /// Returns the times after which a TCP connection with these options gives up on its peer.
-    fn tcp_timeouts(&self) -> Timeouts {
-        let keepalive = Keepalive {
-            idle: self.tcp_number(TCP_KEEPIDLE) * SECOND,
-            interval: self.tcp_number(TCP_KEEPINTVL) * SECOND,
-            probes: self.tcp_number(TCP_KEEPCNT),
-        };
-        let user = self.tcp_number(TCP_USER_TIMEOUT) * MILLISECOND;
-
-        // Linux waits a second for its first attempt to connect, and twice as long for each retry.
-        let mut connect = 0;
-        let mut backoff = SECOND;
-        for _ in 0..=self.tcp_number(TCP_SYNCNT) {
-            connect += backoff;
-            backoff = (2 * backoff).min(MAX_CONNECT_BACKOFF);
-        }
-
-        Timeouts {
-            connect,
-            keepalive: self.is_enabled(SOL_SOCKET, SO_KEEPALIVE).then_some(keepalive),
-            user: (user > 0).then_some(user),
-            closed: self.tcp_number(TCP_LINGER2) * SECOND,
-        }
-    }
-
-    /// Returns whether closing the socket resets its connection.
-    pub(crate) fn aborts_on_close(&self) -> bool {
-        self.value::<Linger>(SO_LINGER)
-            .is_some_and(|linger| linger.is_enabled != 0 && linger.seconds == 0)
-    }
-}
-
 pub(crate) struct Socket {
     /// The `SOCK_*` type.
     pub(crate) kind: i32,
@@ -303,7 +122,7 @@ impl Socket {
     /// Passes the socket's options on to its TCP connection. This must follow any change of either.
     pub(crate) fn apply_options(&self, net: &mut Network) {
         if let Family::Inet(socket) = &self.family {
-            socket.set_timeouts(net, self.options.tcp_timeouts());
+            socket.apply_options(net, &self.options);
         }
     }
 
@@ -324,7 +143,11 @@ impl Socket {
         peeks: bool,
     ) -> CallResult<Message> {
         match &mut self.family {
-            Family::Inet(socket) => socket.receive(&mut kernel.net, len as usize, peeks),
+            Family::Inet(socket) => {
+                let (bytes, sender) = socket.receive(&mut kernel.net, len as usize, peeks)?;
+                let sender = sender.map_or(SocketAddress::Unspecified, SocketAddress::Inet);
+                Ok(Message { sender, ..Message::new(bytes) })
+            }
             Family::Unix(socket) => {
                 // A sender may be waiting for room.
                 socket.receive(len as usize, peeks).inspect(|_| kernel.scheduler.notify())
@@ -341,7 +164,7 @@ impl Socket {
     /// Returns the number of bytes that the next read would return.
     pub(crate) fn unsent_bytes(&self, net: &Network) -> CallResult<usize> {
         match &self.family {
-            Family::Inet(socket) => socket.unsent_bytes(net),
+            Family::Inet(socket) => Ok(socket.unsent_bytes(net)?),
             Family::Unix(socket) => Ok(socket.unsent_bytes()),
             Family::Netlink(_) => Ok(0),
         }
