@@ -7,24 +7,7 @@ fn main() {}
 
 #[cfg(target_os = "linux")]
 fn main() -> std::io::Result<()> {
-    use std::io;
-
-    use squall_portable::faults::{Machine, Sockets, run};
-    use tokio::net::{TcpListener, TcpStream};
-
-    struct Tcp;
-
-    impl Sockets for Tcp {
-        type Stream = TcpStream;
-
-        async fn connect(address: &str) -> io::Result<TcpStream> {
-            TcpStream::connect(address).await
-        }
-
-        async fn accept(address: &str) -> io::Result<TcpStream> {
-            Ok(TcpListener::bind(address).await?.accept().await?.0)
-        }
-    }
+    use squall_portable::faults::{Machine, run};
 
     let [_, program, id] = &Vec::from_iter(std::env::args())[..] else {
         panic!("invalid arguments")
@@ -33,7 +16,7 @@ fn main() -> std::io::Result<()> {
     let machine = Machine { id: id.parse().unwrap(), directory: ".".into(), log };
 
     tokio::runtime::Builder::new_current_thread().enable_all().build()?.block_on(async {
-        run::<Tcp>(program, machine).await?;
+        run(program, machine).await?;
         std::future::pending().await
     })
 }

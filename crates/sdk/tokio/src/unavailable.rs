@@ -3,7 +3,8 @@
 use std::convert::Infallible;
 use std::rc::Rc;
 
-use squall_system::{BootContext, DiskFailure, DiskHandle, Nanos};
+use squall_posix::net::{Network, Packet};
+use squall_system::{BootContext, DiskFailure, DiskHandle, Nanos, NodeId};
 
 use crate::{Application, Node};
 
@@ -39,6 +40,14 @@ impl Process {
     pub(crate) fn clock_jumped(&self, _: i64) {}
 
     pub(crate) fn finish_submission(&self, _: u64, _: Option<DiskFailure>) {}
+
+    pub(crate) fn receive_packet(&self, _: NodeId, _: Packet) {}
+
+    pub(crate) fn inherit_network(&self, _: Network) {}
+
+    pub(crate) fn network_at_exit(&self) -> Network {
+        match self.never {}
+    }
 
     pub(crate) fn kill(&self) {}
 }

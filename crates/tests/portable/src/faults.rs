@@ -13,7 +13,8 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
 use tokio::task::spawn_blocking;
 use tokio::time::{sleep, timeout};
 
@@ -56,6 +57,12 @@ pub const CASES: &[Case] = &[
             "write Ok(()), then Err(ConnectionReset), then Ok(0)",
         ],
     },
+    // Keepalive tells a reader that its peer has lost power.
+    Case {
+        program: "probe-a-sender",
+        scenario: "fault = [{ crash = { at = '100ms', for = '600ms', node = 'n1', how = 'power' } }]",
+        expected: &["read Err(ConnectionReset)"],
+    },
     // A wait for a time of day follows a jump of the clock, in either direction.
     Case {
         program: "wait-for-a-time-of-day",
@@ -86,18 +93,6 @@ const FAILING_SYNCS: &str = "disk = { survive = 0, tear = 0 }
 
 const SENDER: &str = "127.0.0.11:7000";
 
-/// The sockets of tokio or of `squall-tokio`.
-pub trait Sockets {
-    /// The type of a TCP connection.
-    type Stream: AsyncRead + AsyncWrite + Unpin;
-
-    /// Connects to `address`.
-    fn connect(address: &str) -> impl Future<Output = io::Result<Self::Stream>>;
-
-    /// Listens at `address` until the first connection arrives.
-    fn accept(address: &str) -> impl Future<Output = io::Result<Self::Stream>>;
-}
-
 /// The node on which a program runs.
 pub struct Machine {
     /// The node's ID.
@@ -124,11 +119,12 @@ impl Machine {
 /// # Errors
 ///
 /// Returns the first error that the program doesn't expect.
-pub async fn run<S: Sockets>(program: &str, machine: Machine) -> io::Result<()> {
+pub async fn run(program: &str, machine: Machine) -> io::Result<()> {
     match (program, machine.id) {
         ("overtake-a-sync", 1) => overtake_a_sync(&machine).await,
-        ("lose-a-sender", 1) => send_a_prefix::<S>().await,
-        ("lose-a-sender", 2) => lose_a_sender::<S>(&machine).await,
+        ("lose-a-sender" | "probe-a-sender", 1) => send_a_prefix().await,
+        ("lose-a-sender", 2) => lose_a_sender(&machine).await,
+        ("probe-a-sender", 2) => probe_a_sender(&machine).await,
         ("wait-for-a-time-of-day", 1) => wait_for_a_time_of_day(&machine).await,
         ("fail-a-sync", 1) => fail_a_sync(&machine).await,
         ("read-lost-pages", 1) => read_lost_pages(&machine).await,
@@ -172,19 +168,35 @@ async fn overtake_a_sync(machine: &Machine) -> io::Result<()> {
     Ok(())
 }
 
-async fn send_a_prefix<S: Sockets>() -> io::Result<()> {
-    let mut stream = S::accept(SENDER).await?;
+async fn send_a_prefix() -> io::Result<()> {
+    let (mut stream, _) = TcpListener::bind(SENDER).await?.accept().await?;
     stream.write_all(b"half").await?;
     std::future::pending().await
 }
 
-async fn lose_a_sender<S: Sockets>(machine: &Machine) -> io::Result<()> {
+#[expect(unsafe_code)]
+async fn probe_a_sender(machine: &Machine) -> io::Result<()> {
     sleep(millis(30)).await;
-    let mut stream = S::connect(SENDER).await?;
+    let mut stream = TcpStream::connect(SENDER).await?;
+    for (level, name) in
+        [(libc::IPPROTO_TCP, libc::TCP_KEEPIDLE), (libc::SOL_SOCKET, libc::SO_KEEPALIVE)]
+    {
+        let value: libc::c_int = 1;
+        // SAFETY: The pointer refers to an integer of four bytes.
+        unsafe { libc::setsockopt(stream.as_raw_fd(), level, name, (&raw const value).cast(), 4) };
+    }
+
+    machine.log(format!("read {:?}", kind(stream.read_to_end(&mut Vec::new()).await)));
+    Ok(())
+}
+
+async fn lose_a_sender(machine: &Machine) -> io::Result<()> {
+    sleep(millis(30)).await;
+    let mut stream = TcpStream::connect(SENDER).await?;
     let read = timeout(millis(300), stream.read_to_end(&mut Vec::new())).await;
     machine.log(format!("read {:?}", read.map(kind)));
 
-    let connect = timeout(millis(200), S::connect(SENDER)).await;
+    let connect = timeout(millis(200), TcpStream::connect(SENDER)).await;
     machine.log(format!("connect {:?}", connect.map(|stream| kind(stream).map(drop))));
 
     // By now, the sender has restarted. A stream reports its error once, and then ends.

@@ -83,7 +83,7 @@ pub enum Error {
         /// The names of the available models.
         known: Vec<&'static str>,
     },
-    /// The system needs something that can't be simulated, such as a real socket or another platform.
+    /// The system needs something that can't be simulated, such as a child process or another platform.
     #[error("{reason}")]
     #[non_exhaustive]
     Unsupported {

@@ -40,10 +40,6 @@ mod threads;
 mod timers;
 mod unix_sockets;
 
-mod portable {
-    squall_portable::cases!(tokio::net);
-}
-
 /// The name and the body of a case.
 type Case = (&'static str, unsafe fn());
 
@@ -75,7 +71,7 @@ pub(super) fn main() {
         for (name, body) in MODULES.concat().into_iter().filter(|(name, _)| is_selected(name)) {
             run_isolated(name, || body());
         }
-        for (name, body) in portable::CASES.iter().filter(|(name, _)| is_selected(name)) {
+        for (name, body) in squall_portable::CASES.iter().filter(|(name, _)| is_selected(name)) {
             run_isolated(name, || run_portable(*body));
         }
     }

@@ -380,7 +380,7 @@ fn global_thread_pool_points_to_the_server_runner() {
         };
         Ok(POOL.get_or_init(start).send(())?)
     });
-    submits.nodes(2).assert_fails_with("global thread pool; a storage engine that needs this");
+    submits.nodes(2).assert_fails_with("global thread pool; an application that needs this");
 }
 
 /// sled's pool is started by the first incarnation, and its threads don't survive a crash.
@@ -395,7 +395,7 @@ fn thread_pool_of_an_earlier_incarnation_points_to_the_server_runner() {
         };
         Ok(POOL.get_or_init(start).send(())?)
     });
-    submits.fault(POWER_FAILURE).assert_fails_with("global thread pool; a storage engine");
+    submits.fault(POWER_FAILURE).assert_fails_with("global thread pool; an application");
 }
 
 #[test]
@@ -522,4 +522,26 @@ fn birth_time_is_independent_of_the_access_time() {
         Ok(())
     });
     assert_eq!(script.log()[0], "true");
+}
+
+#[test]
+fn temporary_files_can_be_persisted_and_have_names_that_repeat() {
+    fn replace(dir: &Path) -> io::Result<String> {
+        let mut file = tempfile::NamedTempFile::new_in(dir)?;
+        let name = file.path().display().to_string();
+        file.write_all(b"new")?;
+        file.persist(dir.join("manifest"))?;
+        assert_eq!(fs::read(dir.join("manifest"))?, b"new");
+        Ok(name)
+    }
+
+    let store = script(|node, log| async move {
+        log.push(replace(node.data_dir())?);
+        log.push(std::thread::spawn(move || replace(node.data_dir())).join().unwrap()?);
+        Ok(())
+    });
+    let names = store.log();
+    assert_ne!(names[0], names[1]);
+    assert_eq!(store.log(), names);
+    assert_ne!(store.seed(1).log(), names);
 }

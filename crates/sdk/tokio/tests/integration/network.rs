@@ -1,11 +1,14 @@
 //! Tests of messages, remote calls and TCP on the simulated network.
 
+use std::io::{ErrorKind, Read, Write};
+use std::process::Command;
+use std::sync::{Arc, Mutex};
 use std::time::Instant;
 
 use squall_system::Halt;
-use squall_tokio::net::{TcpListener, TcpStream};
 use squall_tokio::{Message, Rpc};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio::time::sleep;
 
 use crate::script::{Script, millis, script};
@@ -189,4 +192,81 @@ fn writes_wait_for_a_slow_reader() {
         Ok(())
     });
     assert_eq!(local.log(), ["AddrInUse", "(4352, 4352)"]);
+}
+
+#[test]
+fn blocking_client_outlasts_a_partition_and_its_own_crash() {
+    // Waiting for a peer is not a deadlock, even on the runtime's thread.
+    let client = with_echo_server(|log| async move {
+        sleep(millis(50)).await;
+        let mut stream = std::net::TcpStream::connect("n1:7")?;
+        sleep(millis(200)).await;
+        stream.write_all(b"x")?;
+        let mut echo = [0];
+        log.push(stream.read(&mut echo)?);
+
+        // The crash ends this read, so that the thread doesn't leak.
+        log.push(stream.read(&mut echo).unwrap_err().kind());
+        Ok(())
+    });
+    let partition = "partition = { at = '200ms', for = '7s', pairs = [['n1', 'n2']] }";
+    assert_eq!(client.seconds(10).fault(partition).log(), ["1", "ConnectionAborted"]);
+}
+
+#[test]
+fn ipv6_wildcard_and_loopback_stand_for_those_of_ipv4() {
+    let local = script(|_, log| async move {
+        let _listener = TcpListener::bind("[::]:80").await?;
+        for address in ["[::1]:80", "127.0.0.1:80", "[::ffff:127.0.0.11]:80", "[2001:db8::1]:80"] {
+            let peer = TcpStream::connect(address).await.and_then(|stream| stream.peer_addr());
+            log.push(peer.map_err(|error| error.kind()));
+        }
+        Ok(())
+    });
+    let expected =
+        ["Ok(127.0.0.1:80)", "Ok(127.0.0.1:80)", "Ok(127.0.0.11:80)", "Err(NetworkUnreachable)"];
+    assert_eq!(local.log(), expected);
+}
+
+#[test]
+fn node_reaches_neither_the_real_network_nor_a_real_resolver() {
+    let real = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+    real.set_nonblocking(true).unwrap();
+    let address = real.local_addr().unwrap();
+
+    let client = script(move |_, log| async move {
+        log.push(TcpStream::connect(address).await.unwrap_err().kind());
+        log.push(std::net::TcpStream::connect(address).unwrap_err().kind());
+        // glibc would turn this name into a loopback address.
+        log.push(tokio::net::lookup_host("0x7f.1:80").await.is_err());
+        Ok(())
+    });
+    assert_eq!(client.log(), ["ConnectionRefused", "ConnectionRefused", "true"]);
+
+    let foreign = Arc::new(Mutex::new(Some(TcpSocket::new_v4().unwrap())));
+    let smuggler = script(move |_, _| {
+        let socket = foreign.lock().unwrap().take();
+        async move { Ok(socket.ok_or("restarted")?.connect(address).await.map(drop)?) }
+    });
+    smuggler.assert_fails_with("`connect` on a socket that it has not opened");
+
+    assert_eq!(real.accept().unwrap_err().kind(), ErrorKind::WouldBlock);
+}
+
+#[test]
+fn node_sees_the_environment_without_its_proxies() {
+    const NAMES: [&str; 4] = ["SQUALL_TEST_CHILD", "HTTP_PROXY", "https_proxy", "ALL_PROXY"];
+    if std::env::var_os(NAMES[0]).is_none() {
+        let mut child = Command::new(std::env::current_exe().unwrap());
+        child.args([std::thread::current().name().unwrap(), "--exact"]);
+        let output = child.envs(NAMES.map(|name| (name, "set"))).output().unwrap();
+        return assert!(String::from_utf8_lossy(&output.stdout).contains("1 passed"), "{output:?}");
+    }
+
+    let reader = script(|_, log| async move {
+        log.push(NAMES.map(|name| std::env::var(name).is_ok()));
+        Ok(())
+    });
+    assert_eq!(reader.log(), ["[true, false, false, false]"]);
+    assert!(std::env::var("HTTP_PROXY").is_ok());
 }
