@@ -68,6 +68,34 @@ fn crash_fires_at_specified_effect() {
     }
 }
 
+fn kill_in_a_write(place: &str, sector_bytes: u64) -> Scenario {
+    scenario(&format!(
+        "cluster = {{ nodes = 1, clients = 1 }}\nworkload.mix = {{ put = 1 }}\nlimits.duration = '2s'\n\
+         disk.sector-bytes = {sector_bytes}\n[[fault]]\ncrash = {{ at = '1s', for = '1ms', node = 'n1', \
+         how = 'kill', effect = 1, of = 'write', place = '{place}' }}"
+    ))
+}
+
+#[test]
+fn tearing_crash_waits_for_a_write_that_spans_two_sectors() {
+    let torn_tails = |place| {
+        let mut scenario = kill_in_a_write(place, 512);
+        scenario.injected_bug = Some("torn-tail-fatal".into());
+        let run =
+            |seed| squall_bugs::run(&squall_simulator::build_plan(&scenario, seed), &mut |_| {});
+        (0..10).filter(|seed| run(*seed).verdict != Verdict::Pass).count()
+    };
+    assert!(torn_tails("inside") <= 5);
+    assert!(torn_tails("tearing") >= 8);
+}
+
+#[test]
+fn tearing_crash_strikes_even_if_no_write_can_tear() {
+    let [inside, tearing] =
+        ["inside", "tearing"].map(|place| crashes(&run(&kill_in_a_write(place, 1 << 20))));
+    assert!(matches!((&inside[..], &tearing[..]), ([(early, ..)], [(late, ..)]) if early < late));
+}
+
 #[test]
 fn crash_loop_repeats_until_fault_ends() {
     let events = run(&scenario(

@@ -119,8 +119,24 @@ squall_system::named! {
         /// The operation is in progress: a write is torn, or a sync is partly complete. If the sync is
         /// asynchronous, the node keeps running for a random part of its duration.
         Inside = "inside",
+        /// Like `inside`, but a write within one sector, which nothing can tear, passes the crash on to
+        /// the next write that spans several. The crash only waits for a limited number of effects.
+        Tearing = "tearing",
         /// The operation is complete, and the next one has not started.
         After = "after",
+    }
+}
+
+impl EffectStage {
+    /// The stages from which a random crash chooses. A small record seldom spans two sectors, so
+    /// [`EffectStage::Inside`] would rarely tear one.
+    pub const RANDOM: [EffectStage; 3] =
+        [EffectStage::Before, EffectStage::Tearing, EffectStage::After];
+
+    /// Returns whether the crash interrupts its operation.
+    #[must_use]
+    pub fn is_inside(self) -> bool {
+        matches!(self, EffectStage::Inside | EffectStage::Tearing)
     }
 }
 
@@ -138,7 +154,7 @@ impl FaultField for CrashPoint {
     fn variants_of(point: &CrashPoint) -> Vec<&'static str> {
         match point {
             CrashPoint::Now => Vec::new(),
-            CrashPoint::Effect { stage: EffectStage::Inside, .. } => vec!["inside an effect"],
+            CrashPoint::Effect { stage, .. } if stage.is_inside() => vec!["inside an effect"],
             CrashPoint::Effect { .. } => vec!["at an effect"],
         }
     }
@@ -159,7 +175,9 @@ impl FaultField for CrashPoint {
                 "effect": int(1, u32::MAX.into()),
                 "of": described(EFFECT.schema(), of),
                 /// When the node crashes, relative to the I/O operation that `effect` selects:
-                /// `before`, `inside` (partway through it) or `after`. Default: inside.
+                /// `before`, `inside` (partway through it) or `after`. `tearing` is like `inside`, but
+                /// instead of a write within one sector, it waits a while for one that it can tear.
+                /// Default: inside.
                 "place": PLACE.schema(),
             },
         }
@@ -214,7 +232,7 @@ impl FaultField for CrashPoint {
             CRASH_POINT_CANDIDATES_PER_CLASS
         };
         let n = 1 + stream.uniform_below(among) as u32;
-        let stage = *stream.choose(&EffectStage::ALL);
+        let stage = *stream.choose(&EffectStage::RANDOM);
         let class = if classes.is_empty() { EffectClass::Any } else { *stream.choose(classes) };
         CrashPoint::Effect { n, class, stage }
     }

@@ -1,11 +1,15 @@
 //! The crashes and graceful stops that faults have arranged for a node, but that have not happened
 //! yet.
 
-use squall_environment::RngStream;
+use squall_environment::{Disk, RngStream};
 use squall_scenario::{CRASH_POINT_CANDIDATES, CrashMode, EffectClass, EffectStage};
 use squall_system::{Effect, Nanos};
 
 use crate::plan::FaultNumber;
+
+/// The number of effects for which a crash waits for a write that it can tear. Without a limit, a system
+/// that only writes single sectors would lose these crashes.
+const MAX_TEARING_WAIT: u32 = 256;
 
 /// A pending crash that is triggered by one of the node's upcoming effects, such as its third sync.
 #[derive(Clone, Copy, Debug)]
@@ -25,7 +29,7 @@ pub(crate) struct ArmedCrash {
 impl ArmedCrash {
     /// Returns `true` if the crash comes at a random moment during `effect`, a submitted operation.
     pub(super) fn is_timed_within<M>(&self, effect: &Effect<M>) -> bool {
-        self.stage == EffectStage::Inside && effect.is_sync()
+        self.stage.is_inside() && effect.is_sync()
     }
 }
 
@@ -58,6 +62,8 @@ pub(crate) struct Stopping {
 #[derive(Debug, Default)]
 pub(crate) struct PendingCrashes {
     armed: Option<ArmedCrash>,
+    /// The number of effects that the armed crash has let pass, to wait for a write that it can tear.
+    passed_over: u32,
     /// The crash loop, which outlasts the process.
     crash_loop: Option<CrashLoopState>,
     stopping: Option<Stopping>,
@@ -83,14 +89,25 @@ impl PendingCrashes {
     /// Arranges a crash at one of the node's effects, in place of any earlier one.
     pub(crate) fn arm(&mut self, crash: ArmedCrash) {
         self.armed = Some(crash);
+        self.passed_over = 0;
     }
 
     /// Counts `effect` toward the armed crash, if it belongs to the class being counted. Returns the
     /// crash when its countdown reaches zero.
-    pub(super) fn count_down<M>(&mut self, effect: &Effect<M>) -> Option<ArmedCrash> {
+    pub(super) fn count_down<M>(&mut self, effect: &Effect<M>, disk: &Disk) -> Option<ArmedCrash> {
         let armed = self.armed.as_mut()?;
-        if armed.remaining == 0 || !is_in_class(armed.class, effect) {
+        let class = if self.passed_over > 0 { EffectClass::Any } else { armed.class };
+        if armed.remaining == 0 || !is_in_class(class, effect) {
             return None;
+        }
+
+        // A crash inside a write of one sector is no different from one before or after it.
+        if armed.remaining == 1 && armed.stage == EffectStage::Tearing {
+            let is_waiting = self.passed_over > 0 || is_in_class(EffectClass::Write, effect);
+            if is_waiting && self.passed_over < MAX_TEARING_WAIT && !disk.can_tear(effect) {
+                self.passed_over += 1;
+                return None;
+            }
         }
 
         armed.remaining -= 1;
@@ -165,7 +182,7 @@ impl PendingCrashes {
         let remaining = 1 + stream.uniform_below(CRASH_POINT_CANDIDATES) as u32;
         // A graceful stop is only triggered by the uptime, never by an effect.
         let remaining = if how == CrashMode::Stop { u32::MAX } else { remaining };
-        let stage = *stream.choose(&[EffectStage::Before, EffectStage::Inside, EffectStage::After]);
+        let stage = *stream.choose(&EffectStage::RANDOM);
 
         let class = EffectClass::Any;
         self.arm(ArmedCrash { remaining, class, stage, how, fault, downtime });

@@ -371,8 +371,7 @@ fn change() -> impl Strategy<Value = Fault> {
 }
 
 pub(crate) fn fault() -> impl Strategy<Value = ScriptedFault> {
-    let stage =
-        prop_oneof![Just(EffectStage::Before), Just(EffectStage::Inside), Just(EffectStage::After)];
+    let stage = proptest::sample::select(&EffectStage::ALL);
     let point = prop_oneof![
         Just(CrashPoint::Now),
         (1..=u32::MAX, effect_class(), stage).prop_map(|(n, of, stage)| CrashPoint::Effect {

@@ -92,7 +92,7 @@ impl SimNode {
 
     /// Starts a sync that later operations don't wait for, and that doesn't cover them.
     fn begin_concurrent_sync(&mut self, world: &mut World<'_>, token: u64, effect: FileEffect) {
-        let crash = self.crashes.count_down(&effect);
+        let crash = self.crashes.count_down(&effect, &self.storage.disk());
         if let Some(armed) = crash
             && !armed.is_timed_within(&effect)
         {
@@ -152,7 +152,7 @@ impl SimNode {
 
             // If an armed crash is due at this operation, it strikes now, unless it is timed to
             // fall within the operation.
-            let crash = self.crashes.count_down(&effect);
+            let crash = self.crashes.count_down(&effect, &self.storage.disk());
             if let Some(armed) = crash
                 && !armed.is_timed_within(&effect)
             {
