@@ -178,7 +178,7 @@ const (
 	DeferredSteps        Variation = "deferred-steps"        // Messages may be queued, reordered or dropped inside the node.
 	LateEvents           Variation = "late-events"           // Events may be reported after the messages that reflect them.
 	UnclassifiedMessages Variation = "unclassified-messages" // Messages without a kind may take part in the protocol.
-	HalfQuorumCommits    Variation = "half-quorum-commits"   // Half of the voters may commit, unless a change of members is pending.
+	HalfQuorumCommits    Variation = "half-quorum-commits"   // Half of the voters may commit, except during and just after a change of members.
 )
 
 // An Option is a key that scenarios can set in their [node] table. Create one with [BoolOption],

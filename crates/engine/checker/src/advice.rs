@@ -13,6 +13,15 @@ pub(crate) const SKIPS_SYNC: &str = "; declaring `skips-sync` allows this, which
 pub(crate) const STALE_READS: &str = "; declaring `stale-reads` allows this, which is safe if the \
                                       server documents that this read may be stale";
 
+/// The clause for a commit by half of the voters that is unsafe, although the system declares those.
+pub(crate) const HALF_QUORUM_DURING_CHANGE: &str = "; half of the voters are not enough here, because \
+                                                    another configuration could elect a leader without them";
+
+/// The clause for a change of members that may only concern learners.
+pub(crate) const UNSEEN_CHANGE: &str = "; the events don't show whether the voters change. If an entry \
+                                        only changes learners, report `conf` as soon as the node \
+                                        adopts it, or else give that entry the kind `command`";
+
 /// Returns the clause for a step that `variation` allows. It begins with a semicolon.
 pub(crate) fn declare(variation: RaftVariation) -> String {
     use RaftVariation::*;
@@ -29,7 +38,10 @@ pub(crate) fn declare(variation: RaftVariation) -> String {
         DeferredSteps => "the node only handles its messages later, in another task",
         LateEvents => "the node has taken each step in time, and only reports it later",
         UnclassifiedMessages => "a message of kind `Other` has carried it",
-        HalfQuorumCommits => "elections and reads still need a majority",
+        HalfQuorumCommits => {
+            "elections and reads still need a majority, and so do commits from the start of a change of \
+             members until no node can be elected by the previous voters"
+        }
     };
     format!("; declaring `{}` allows this, which is safe if {condition}", variation.name())
 }

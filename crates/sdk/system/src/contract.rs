@@ -132,7 +132,8 @@ crate::named! {
         /// acknowledgments.
         UnclassifiedMessages = "unclassified-messages",
         /// A leader may commit an entry that exactly half of its voters have, such as two of four,
-        /// unless a change of members is pending or joint. Elections and reads still need a majority.
+        /// unless a change of members is pending, or a node could still be elected by the previous
+        /// voters. Elections and reads still need a majority.
         HalfQuorumCommits = "half-quorum-commits",
     }
 }

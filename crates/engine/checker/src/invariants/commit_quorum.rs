@@ -4,7 +4,7 @@
 //! In a correct system this node is the leader, because all others learn about commits from it. A
 //! node that has crashed still counts toward the quorum for the entries that it persisted.
 //!
-//! A system may declare that [half of the voters](Replica::has_half_quorum) are enough.
+//! A system may declare that [half of the voters](crate::half_quorum) are enough.
 //!
 //! In a system with [late events](squall_system::RaftVariation::LateEvents), a follower may report a
 //! commit before the leader that announced it. The follower's configuration and role may differ from
@@ -25,6 +25,7 @@ use squall_system::{NodeId, NodeSet, RaftEvent, RaftTerm, RaftVariation, Role};
 
 use crate::advice;
 use crate::configuration::{Configuration, voter_list};
+use crate::half_quorum::HalfCommit;
 use crate::per_node::PerNode;
 use crate::replica::{LogView, Replica};
 use crate::roster::Roster;
@@ -109,9 +110,13 @@ struct Quorum {
 }
 
 impl Quorum {
-    fn is_met(self, reporter: &Replica, holders: NodeSet) -> bool {
+    /// Returns whether enough voters have the entry that `leader` has at `index`.
+    fn is_met(self, leader: &Replica, index: u64, replicas: &PerNode<Replica>) -> bool {
+        let holders = holders(&leader.log, index, self.configuration, replicas);
         self.configuration.has_quorum(holders)
-            || self.allows_half && reporter.has_half_quorum(holders, self.committed)
+            || self.allows_half
+                && HalfCommit { leader, index, holders, committed: self.committed }
+                    .is_safe(replicas)
     }
 }
 
@@ -159,7 +164,7 @@ fn check_earlier_term(
 
     // The leader's first entry commits all those before it.
     if let Some((first_own, _)) = log.terms().into_iter().find(|(_, term)| *term == reporter.term)
-        && quorum.is_met(reporter, holders(log, first_own, configuration, replicas))
+        && quorum.is_met(reporter, first_own, replicas)
     {
         return;
     }
@@ -204,14 +209,17 @@ fn check_durable_on_quorum(
 ) {
     let configuration = quorum.configuration;
     let reporter = &replicas[event.node];
-    let holders = holders(&reporter.log, index, configuration, replicas);
-    if quorum.is_met(reporter, holders) || is_leaders_commit(reporter, index, replicas) {
+    if quorum.is_met(reporter, index, replicas) || is_leaders_commit(reporter, index, replicas) {
         return;
     }
 
+    let holders = holders(&reporter.log, index, configuration, replicas);
+    let half_commit = HalfCommit { leader: reporter, index, holders, committed: quorum.committed };
     let mut advice = String::new();
-    if reporter.has_half_quorum(holders, quorum.committed) {
+    if half_commit.is_safe(replicas) {
         advice = advice::declare(RaftVariation::HalfQuorumCommits);
+    } else if quorum.allows_half && configuration.meets_every_quorum(holders) {
+        advice = advice::HALF_QUORUM_DURING_CHANGE.to_owned();
     }
 
     let others = configuration.all_voters().difference(holders);

@@ -96,7 +96,7 @@ pub(crate) fn compare(nodes: NodeSet, index: u64, replicas: &PerNode<Replica>) -
 fn has_forgotten_members(replica: &Replica, index: u64) -> bool {
     replica.live
         && replica.applied >= index.max(1)
-        && replica.had_configuration
+        && replica.previous_configuration.is_some()
         && replica.configuration.is_none()
 }
 

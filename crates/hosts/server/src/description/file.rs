@@ -224,7 +224,8 @@ pub(super) struct DescriptionFile {
     #[serde(default)]
     pub(super) skips_sync: bool,
     /// Whether a leader may commit an entry that exactly half of its voters have, such as two of four,
-    /// unless a change of members is pending. Elections and reads must still need a majority.
+    /// unless a change of members is pending, or a node could still be elected by the previous voters.
+    /// Elections and reads must still need a majority.
     #[serde(default)]
     pub(super) half_quorum_commits: bool,
     /// The files and directories that the server doesn't sync by design, relative to its data

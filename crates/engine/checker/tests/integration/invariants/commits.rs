@@ -59,6 +59,47 @@ fn half_of_the_voters_are_enough_if_declared_and_no_change_is_under_way() {
 }
 
 #[test]
+fn half_of_the_voters_are_not_enough_while_the_previous_voters_could_elect_a_leader() {
+    let four = &[1, 2, 3, 4];
+
+    // Index 1 has changed the members. n1 and n4 know of its commit, and have index 2.
+    let changed = |mut run: Run, previous: &[u64]| {
+        for node in 1..=5 {
+            run.conf(node, 0, previous, &[]).append(node, 1, 1).sync(node, 1);
+        }
+        run.lead(1, 1).commit(1, 1).conf(1, 1, four, &[]).conf(4, 1, four, &[]);
+        run.append(1, 2, 1).sync(1, 2).append(4, 2, 1).sync(4, 2);
+        run
+    };
+    let rejection = |run: &mut Run, index| {
+        let mut violations = run.commit(1, index).checker.violations().iter();
+        let found = violations.find(|found| found.signature == "commit-quorum/not-durable");
+        found.map(|found| found.message.clone())
+    };
+
+    let grown = || changed(Run::with_half_quorums(), &[1, 2, 3]);
+    assert!(rejection(&mut grown(), 2).unwrap().contains("another configuration could elect"));
+    assert!(rejection(grown().conf(2, 1, four, &[]), 2).is_some());
+    assert!(rejection(grown().conf(2, 1, four, &[]).crash(3).start(3), 2).is_some());
+    assert_eq!(rejection(grown().conf(2, 1, four, &[]).conf(3, 1, four, &[]), 2), None);
+
+    let undeclared = rejection(&mut changed(Run::with_log(), &[1, 2, 3]), 2).unwrap();
+    assert!(!undeclared.contains("safe"), "{undeclared}");
+
+    // The removed n5 can win until one of its voters has a longer log.
+    let shrunk = || {
+        let mut run = changed(Run::with_half_quorums(), &[1, 2, 3, 4, 5]);
+        run.conf(2, 1, four, &[]).conf(3, 1, four, &[]);
+        run
+    };
+    assert!(rejection(&mut shrunk(), 2).is_some());
+
+    let mut ahead = shrunk();
+    ahead.append(2, 2, 1).sync(2, 2).append(1, 3, 1).sync(1, 3).append(4, 3, 1).sync(4, 3);
+    assert_eq!(rejection(&mut ahead, 3), None);
+}
+
+#[test]
 fn follower_may_report_a_commit_of_its_leaders_configuration_first() {
     let committed_by = |node| {
         let mut run = held(&[1, 2]);
