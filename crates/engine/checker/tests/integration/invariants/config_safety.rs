@@ -133,6 +133,44 @@ fn leader_has_at_most_one_uncommitted_change() {
 }
 
 #[test]
+fn change_of_learners_may_overlap_any_other() {
+    // The leader starts with three voters, and has this many after each of its uncommitted changes.
+    let violation = |voters_after: &[u64], has_index: bool, reports_first: bool| {
+        let conf = |index: u64, voters| RaftEvent::Conf {
+            index: has_index.then_some(index),
+            voters: squall_system::NodeSet::first_n(voters),
+            outgoing: squall_system::NodeSet::EMPTY,
+            learners: (6..6 + index).collect(),
+        };
+        let mut run = cluster();
+        run.report(1, conf(0, 3)).lead(1, 1);
+        for (index, voters) in (1..).zip(voters_after) {
+            if reports_first {
+                run.report(1, conf(index, *voters)).change(1, index, 1);
+            } else {
+                run.change(1, index, 1).report(1, conf(index, *voters));
+            }
+        }
+        let mut violations = run.checker.violations().iter();
+        let found = violations.find(|found| found.signature == "config-safety/two-at-once");
+        found.map(|found| found.message.clone())
+    };
+
+    for (has_index, reports_first) in [(true, false), (false, false), (true, true)] {
+        for safe in [[3, 3, 3], [4, 4, 4], [3, 4, 4], [3, 3, 4]] {
+            assert_eq!(violation(&safe, has_index, reports_first), None, "{safe:?}");
+        }
+        let message = violation(&[4, 4, 5], has_index, reports_first).unwrap();
+        assert!(message.ends_with("index 3 while the change at index 1 was still uncommitted"));
+    }
+
+    // A node that only adopts committed changes doesn't show in time what they do.
+    let mut unseen = cluster();
+    unseen.lead(1, 1).change(1, 1, 1).change(1, 2, 1);
+    assert!(unseen.checker.violations()[0].message.contains("the kind `command`"));
+}
+
+#[test]
 fn uncommitted_configuration_may_be_replaced() {
     let four = [1, 2, 3, 4];
     let five = [1, 2, 3, 5];
