@@ -13,6 +13,13 @@ pub(crate) const SKIPS_SYNC: &str = "; declaring `skips-sync` allows this, which
 pub(crate) const STALE_READS: &str = "; declaring `stale-reads` allows this, which is safe if the \
                                       server documents that this read may be stale";
 
+/// The clause for a row that is missing after a restart.
+pub(crate) const ROWS_DROPPED_AT_START: &str = "; if each start drops such rows by design, leave them out \
+                                                of the `digest`, or list this signature as a known \
+                                                failure. The first also stops comparing those rows \
+                                                between replicas, and the second accepts the loss of \
+                                                any row of this table";
+
 /// The clause for a commit by half of the voters that is unsafe, although the system declares those.
 pub(crate) const HALF_QUORUM_DURING_CHANGE: &str = "; half of the voters are not enough here, because \
                                                     another configuration could elect a leader without them";

@@ -21,6 +21,7 @@ use squall_history::{History, OpId, Operation, Outcome};
 use squall_system::{ClientId, Key, NodeId, NodeSet, Op, Output, RaftTerm};
 use squall_trace::{DiskContents, Moment, Violation};
 
+use crate::advice;
 use crate::committed::{Committed, CommittedEntry};
 use crate::configuration::voter_list;
 use crate::roster::Roster;
@@ -71,6 +72,9 @@ impl RowChange {
         };
         if others > 0 {
             message += &format!(" (and {others} more in that table)");
+        }
+        if let RowChange::Lost = self {
+            message += advice::ROWS_DROPPED_AT_START;
         }
         Violation::new(self.kind(), message)
     }

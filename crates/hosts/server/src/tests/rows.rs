@@ -37,7 +37,7 @@ fn rows_that_the_power_failure_loses_fail_for_each_table() {
     let run = run_with_rows("save t.old t.ann t.bob u.cat", ":");
     assert_eq!(labels(&run), ["durability/row-lost#t", "durability/row-lost#u"]);
     assert!(run.message().starts_with(r#"every replica had t["ann"] before"#), "{}", run.message());
-    assert!(run.message().ends_with("(and 1 more in that table)"), "{}", run.message());
+    assert!(run.message().contains("(and 1 more in that table)"), "{}", run.message());
 
     // A check of the trace can't repeat the experiment, and keeps its result.
     let event = |(seq, kind)| Event { seq, at: seq, cause: Event::NO_CAUSE, kind };
@@ -50,7 +50,9 @@ fn rows_that_the_power_failure_loses_fail_for_each_table() {
 
 #[test]
 fn row_that_any_restart_loses_fails() {
-    assert_eq!(labels(&run_with_rows(":", "save")), ["durability/row-lost#t"]);
+    let run = run_with_rows(":", "save");
+    assert_eq!(labels(&run), ["durability/row-lost#t"]);
+    assert!(run.message().contains("leave them out of the `digest`"), "{}", run.message());
 }
 
 #[test]
