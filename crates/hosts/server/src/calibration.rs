@@ -187,8 +187,8 @@ pub(crate) struct Usage {
     pub(crate) spins: BTreeSet<String>,
     /// The clues of the latest run.
     pub(crate) clues: Clues,
-    /// The last digest of the latest run.
-    pub(crate) digest: Option<String>,
+    /// The digests of the latest run, oldest first. There is one after the first success of each task.
+    pub(crate) digests: Vec<String>,
     /// The stacks of the latest run, if it has stalled.
     pub(crate) stacks: Stacks,
     /// The protocol of each port that has ended a request.

@@ -320,8 +320,8 @@ impl Trial<'_> {
         let clues = std::mem::take(&mut self.survey.borrow_mut().clues);
         let stacks = std::mem::take(&mut self.survey.borrow_mut().stacks);
         let is_cut_short = self.survey.borrow().has_seen_enough;
-        let digest = self.survey.borrow_mut().digest.take();
-        let run = TrialRun { plan, events, report, clues, stacks, digest, server, is_cut_short };
+        let digests = std::mem::take(&mut self.survey.borrow_mut().digests);
+        let run = TrialRun { plan, events, report, clues, stacks, digests, server, is_cut_short };
         self.calibration.notes.extend(run.kernel_notes().map(str::to_owned));
         if run.violations().is_empty() {
             self.survey.borrow_mut().lines.extend(run.server_lines().map(wording));
@@ -414,7 +414,7 @@ impl Trial<'_> {
 
         let run = self.check_leader_pattern(run)?;
         self.measure(&run);
-        self.first_digest.clone_from(&run.digest);
+        self.first_digest = run.digests.last().cloned();
         self.accept(run);
         Ok(())
     }
@@ -638,9 +638,9 @@ impl Trial<'_> {
     ) -> Result<TrialRun, Problem> {
         const MAX_DIGEST_BYTES: usize = 200;
 
-        if let Some(digest) = &run.digest
+        if let Some(digest) = &self.first_digest
             && self.description.has_clients()
-            && self.first_digest == run.digest
+            && run.digests.last() == Some(digest)
         {
             let digest = format_truncated(digest, MAX_DIGEST_BYTES);
             let text = format!(
@@ -651,8 +651,8 @@ impl Trial<'_> {
         }
 
         // The replicas always agree on a table that stays empty, or on the error for a wrong request.
-        if let (Some(before), Some(after)) = (&self.first_digest, &run.digest) {
-            let tables = unchanged_tables(before, after).join(", ");
+        if let Some(before) = self.first_digest.as_ref().filter(|_| !run.digests.is_empty()) {
+            let tables = unchanged_tables(before, &run.digests).join(", ");
             if !tables.is_empty() {
                 self.note(format!(
                     "no request or task changed these tables, so they may test nothing: {tables}"

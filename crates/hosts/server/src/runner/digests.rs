@@ -202,12 +202,14 @@ pub(super) fn names(digest: &str) -> BTreeSet<String> {
     state::names(&Map::from_iter(tables(digest)))
 }
 
-/// Returns the names of the tables that are the same in two digests.
-pub(crate) fn unchanged_tables(before: &str, after: &str) -> Vec<String> {
-    let before = tables(before);
-    let mut after = tables(after);
-    after.retain(|table| before.contains(table));
-    after.into_iter().map(|(name, _)| name).collect()
+/// Returns the names of the tables that are the same in the `first` digest and in all `later` ones.
+pub(crate) fn unchanged_tables(first: &str, later: &[String]) -> Vec<String> {
+    let mut unchanged = tables(first);
+    for digest in later {
+        let current = tables(digest);
+        unchanged.retain(|table| current.contains(table));
+    }
+    unchanged.into_iter().map(|(name, _)| name).collect()
 }
 
 /// Returns the name of each table of a digest, with its contents or its checksum.
@@ -384,7 +386,8 @@ mod tests {
     #[test]
     fn empty_table_of_a_state_counts_as_unchanged() {
         let before = r#"{"state":{"a":{},"b":{"k":1},"c":1}}"#;
-        assert_eq!(unchanged_tables(before, &before.replace(r#""k":1"#, r#""k":2"#)), ["a", "c"]);
+        let later = [before.replace(r#""k":1"#, r#""k":2"#), before.to_owned()];
+        assert_eq!(unchanged_tables(before, &later), ["a", "c"]);
     }
 
     #[test]

@@ -5,6 +5,7 @@ use std::collections::BTreeSet;
 use squall_system::options::SECOND;
 use squall_trace::{Event, EventKind};
 
+use super::operator::shell;
 use super::{Directory, INTERFACE, description, fixture_path, load, swarm_plans, trial_error};
 use crate::{Error, Monitor, Server, TrialProgress};
 
@@ -315,6 +316,13 @@ fn table_that_never_changes_is_noted() {
     let with_task = super::defects::single_node_with("").replace("POST /digest", "POST /tables");
     assert_eq!(constant_tables(&with_task), None);
     assert_eq!(constant_tables(&with_task.replace("tasks.add-user", "# ")).unwrap(), "users");
+
+    // The second task undoes the change of the first.
+    let undone = single_node("exec FIXTURE rename")
+        + &shell("tasks.add", ": > user")
+        + &shell("tasks.remove", "rm -f user")
+        + &shell("digest", "echo keys=$(date +%N) users=$(ls user 2> /dev/null | wc -l) jobs=0");
+    assert_eq!(constant_tables(&undone).unwrap(), "jobs");
 }
 
 #[test]

@@ -35,8 +35,8 @@ pub struct TrialRun {
     pub report: RunReport,
     pub(super) clues: Clues,
     pub(super) stacks: Stacks,
-    /// The last digest that a replica has given.
-    pub(super) digest: Option<String>,
+    /// The digests that the replicas have given, oldest first.
+    pub(super) digests: Vec<String>,
     /// The server with the calibration that the run has had.
     pub(super) server: Server,
     pub(super) is_cut_short: bool,
@@ -94,7 +94,7 @@ impl TrialRun {
         self.formed_at().is_some()
             && (!description.has_clients() || !writes(&self.events).is_empty())
             && self.persistent_failure("digest").is_none()
-            && self.digest.as_ref().is_none_or(|digest| !digest.trim().is_empty())
+            && self.digests.last().is_none_or(|digest| !digest.trim().is_empty())
     }
 
     /// Returns the obstacle that the run has met, if any.
