@@ -34,7 +34,7 @@ squall-sweep:
   # Retry infrastructure failures only. With --worker, failing seeds don't fail this job.
   retry:
     max: 2
-    when: [runner_system_failure, stuck_or_timeout_failure]
+    when: [runner_system_failure, stuck_pending_with_matching_runners, no_updates_running]
   script:
     - ./squall sweep --manifest manifest.json --out "chunks/$CI_NODE_INDEX" --shard auto --worker --budget 60m
   artifacts:
