@@ -281,7 +281,7 @@ mod tests {
     }
 
     fn widely_used(record: &Record) -> impl Iterator<Item = &Library> {
-        record.libraries.iter().filter(|library| library.widely_used)
+        libraries(record).filter(|library| library.widely_used)
     }
 
     fn libraries(record: &Record) -> impl Iterator<Item = &Library> {

@@ -71,8 +71,8 @@ use crate::violation_log::Inputs;
 /// The kinds of Raft event needed to reconstruct each part of a node's state.
 pub(crate) mod inputs {
     use squall_system::RaftEventKind::{
-        Append, Apply, Commit, Compact, Conf, Persisted, Read, Recovered, Role, SnapshotInstalled,
-        SnapshotTaken, Transfer, Truncate, Vote,
+        Append, Apply, Commit, Compact, Conf, Persisted, Proposed, Read, Recovered, Role,
+        SnapshotInstalled, SnapshotTaken, Transfer, Truncate, Vote,
     };
 
     use crate::violation_log::Inputs;
@@ -84,6 +84,7 @@ pub(crate) mod inputs {
     pub(crate) const CONF: Inputs = Inputs::of(&[Conf]);
     pub(crate) const CONF_INDEX: Inputs = Inputs { needs_conf_index: true, ..CONF };
     pub(crate) const PERSISTED: Inputs = Inputs::of(&[Persisted]);
+    pub(crate) const PROPOSED: Inputs = Inputs::of(&[Proposed]);
     pub(crate) const READ: Inputs = Inputs::of(&[Read]);
     pub(crate) const RECOVERED: Inputs = Inputs::of(&[Recovered]);
     pub(crate) const ROLE: Inputs = Inputs::of(&[Role]);

@@ -625,8 +625,9 @@ fn book_has_a_valid_line_and_the_checks_for_every_event() {
 
         let line = section.lines().find(|line| line.starts_with('{')).expect(&name);
         assert_eq!(parse_raft_event(line.as_bytes()).map(|event| event.kind()), Ok(kind));
-        let checks = if checks.is_empty() { "none".to_owned() } else { checks.join(", ") };
-        assert!(section.contains(&format!("**Checks:** {checks}.")), "{name}: {checks}");
+        let checks =
+            if checks.is_empty() { "no check".to_owned() } else { checks.join(", ") + "." };
+        assert!(section.contains(&format!("**Needed by:** {checks}")), "{name}: {checks}");
     }
 }
 
