@@ -2,6 +2,7 @@
 
 mod cluster;
 mod cluster_support;
+mod contradiction;
 mod forced;
 mod nested_groups;
 mod random_faults;

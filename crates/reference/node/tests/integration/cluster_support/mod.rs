@@ -234,6 +234,9 @@ impl TestCluster {
         let arrives = !self.partitioned.contains(&link) && self.hosts[&to].node.is_some();
         let Some(packet) = self.take(link) else { return };
         if arrives {
+            let contradicted =
+                self.node(to).and_then(|node| node.contradicted_index(&packet.message));
+            assert_eq!(contradicted, None, "{:?}", packet.message);
             self.input(to, Input::Message { from, message: packet.message });
         }
         self.report(from, to, packet.report, arrives);
