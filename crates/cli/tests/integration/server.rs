@@ -39,7 +39,7 @@ fn directory(name: &str, edit: impl Fn(String) -> String) -> TestDir {
 /// Returns the description of raftkv, which is much more expensive to run than the fixture.
 fn raftkv() -> String {
     let program = format!("{:?}, ", example("raftkv-fixture"));
-    include_str!("../../../reference/raftkv/raftkv.toml").replacen("\"raftkv\", ", &program, 1)
+    include_str!("../../../reference/raftkv/raftkv.toml").replace("\"raftkv\", ", &program)
 }
 
 /// Returns a directory like [`directory`], but for a single node, whose trial is much shorter.

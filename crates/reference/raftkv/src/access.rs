@@ -22,13 +22,13 @@ pub(crate) struct AccessArgs {
     client_token_file: Option<PathBuf>,
     /// PEM certificate to present to clients; enables HTTPS
     #[arg(long, value_name = "FILE", requires = "client_tls_key")]
-    client_tls_cert: Option<PathBuf>,
+    pub(crate) client_tls_cert: Option<PathBuf>,
     /// Private key for --client-tls-cert
     #[arg(long, value_name = "FILE", requires = "client_tls_cert")]
     client_tls_key: Option<PathBuf>,
     /// CA certificate; clients must present a certificate signed by this CA
     #[arg(long, value_name = "FILE", requires = "client_tls_cert")]
-    client_tls_ca: Option<PathBuf>,
+    pub(crate) client_tls_ca: Option<PathBuf>,
     /// Allow listening on a non-loopback address without TLS or without client authentication
     #[arg(long)]
     insecure_clients: bool,

@@ -13,9 +13,9 @@
 //! Before a member is removed, its record is marked as leaving, so that its peers can tell it about
 //! the removal if it reconnects later.
 //!
-//! A node that returns with a different disk ID has lost its vote and log, and is rejected. Disk
-//! IDs come from the members' [first starts](crate::first_start). Each member also records its own
-//! in the store ([`disk_key`]), for the nodes that have missed that start.
+//! A node that returns with a different disk ID has lost its vote and log, and is rejected. The book
+//! only has committed disk IDs: those of the founders, and the one that each member records for
+//! itself in the store ([`disk_key`]).
 
 use std::collections::BTreeMap;
 
@@ -101,9 +101,9 @@ pub(crate) struct AddressBook {
 
 impl AddressBook {
     /// Creates an address book from the `--cluster` flag.
-    pub(crate) fn new(cluster: &[Url]) -> Self {
+    pub(crate) fn new(cluster: &BTreeMap<NodeId, Url>) -> Self {
         let mut book = AddressBook::default();
-        for (id, url) in (1..).zip(cluster) {
+        for (&id, url) in cluster {
             book.known.entry(id).or_default().listed = Some(url.clone());
         }
         book
@@ -185,6 +185,11 @@ impl AddressBook {
         self.disk_id(id).is_some_and(|known| known != disk)
     }
 
+    /// Returns whether node `id` has been removed, or is known by another disk than `disk`.
+    pub(crate) fn rejects(&self, id: NodeId, disk: u64) -> bool {
+        self.is_removed(id) || self.has_lost_disk(id, disk)
+    }
+
     /// Returns a node's most likely peer address.
     pub(crate) fn url(&self, id: NodeId) -> Option<&Url> {
         self.known.get(&id)?.iter().next()
@@ -227,7 +232,7 @@ mod tests {
 
     #[test]
     fn every_address_is_tried_and_the_last_to_answer_comes_first() {
-        let mut book = AddressBook::new(&[url(1)]);
+        let mut book = AddressBook::new(&BTreeMap::from([(1, url(1))]));
         let record = |port| MemberRecord { url: url(port), leaving: false };
         book.record_hello(1, &url(2), "c");
         assert!(book.apply_record(1, &record(3), true));
@@ -243,7 +248,7 @@ mod tests {
 
     #[test]
     fn node_is_removed_once_leaving_and_not_a_member() {
-        let mut book = AddressBook::new(&[url(1)]);
+        let mut book = AddressBook::new(&BTreeMap::from([(1, url(1))]));
         let leaving = MemberRecord { url: url(1), leaving: true };
         assert_eq!(MemberRecord::decode(&leaving.encode()), Some(leaving.clone()));
         book.apply_record(1, &leaving, true);

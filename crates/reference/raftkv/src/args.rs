@@ -48,25 +48,25 @@ pub(crate) enum Command {
 /// Server options.
 #[derive(Clone, Debug, ClapArgs)]
 pub(crate) struct ServeArgs {
-    /// ID of this node: its 1-based position in --cluster (at most 63)
+    /// ID of this node, from 1 to 63, which must be in --cluster
     #[arg(long, default_value_t = 1, value_name = "N")]
     pub(crate) id: u64,
-    /// Peer URLs of the initial members, in ID order; with --join, include this node's URL too. A new
-    /// cluster forms once all of its initial members have been started with the same list
+    /// Peer URLs, each as ID=URL, or as a URL whose position is its ID. A new cluster forms once all
+    /// of these nodes have been started with the same list; with --join, this node alone is enough
     #[arg(long, value_delimiter = ',', default_value = "http://127.0.0.1:9021")]
-    #[arg(value_name = "URL,...", value_parser = Url::parse)]
-    pub(crate) cluster: Vec<Url>,
+    #[arg(value_name = "[ID=]URL,...")]
+    pub(crate) cluster: Vec<String>,
     /// Port for the client API
     #[arg(long, default_value_t = 9121, value_name = "PORT")]
     pub(crate) port: u16,
     /// Join an existing cluster; first add this node with `raftkv conf add`
     #[arg(long)]
     pub(crate) join: bool,
-    /// Initialize the data directory of a new member and exit
+    /// Initialize the data directory of a new member and exit. Run this once, and never for a member
+    /// that has lost its data
     #[arg(long)]
     pub(crate) bootstrap: bool,
-    /// Refuse to start on an empty data directory unless --bootstrap is given, so that no second
-    /// cluster forms even if every node in --cluster loses its disk
+    /// Refuse to start on an empty data directory, which is the default
     #[arg(long)]
     pub(crate) require_bootstrap: bool,
     /// Make this node the only member and exit. Use this only if a majority is permanently lost:

@@ -3,7 +3,7 @@
 //! Each node is a separate process, so that users can kill and restart it by hand. The nodes stop
 //! when their standard input closes, so they never outlive the demo.
 
-use std::path::PathBuf;
+use std::path::Path;
 use std::process::{Child, Command, ExitCode, Stdio};
 
 use crate::args::{CompatMode, DemoArgs};
@@ -53,18 +53,23 @@ fn start(args: &DemoArgs) -> Result<Vec<Child>, String> {
     let program = std::env::current_exe()
         .map_err(|error| format!("failed to locate the raftkv executable: {error}"))?;
 
-    let parent = args.data_dir.clone().unwrap_or_else(|| PathBuf::from("."));
-    (1..=3)
-        .map(|id: u64| {
-            let mut node = Command::new(&program);
-            node.args(["--id", &id.to_string(), "--cluster", CLUSTER]);
-            node.args(["--port", &format!("{id}2380"), "--stop-with-stdin"]);
-            node.arg("--data-dir").arg(parent.join(format!("raftexample-{id}")));
-            if args.compat == Some(CompatMode::Raftexample) {
-                node.args(["--compat", "raftexample"]);
-            }
-            let started = node.stdin(Stdio::piped()).spawn();
-            started.map_err(|error| format!("{}: {error}", program.display()))
-        })
-        .collect()
+    let start_node = |id| {
+        // This fails for a node of an earlier demo, and the real start reports any other problem.
+        node_command(&program, args, id).arg("--bootstrap").output()?;
+        node_command(&program, args, id).stdin(Stdio::piped()).spawn()
+    };
+    let nodes: std::io::Result<_> = (1..=3).map(start_node).collect();
+    nodes.map_err(|error| format!("{}: {error}", program.display()))
+}
+
+fn node_command(program: &Path, args: &DemoArgs, id: u64) -> Command {
+    let parent = args.data_dir.as_deref().unwrap_or(Path::new("."));
+    let mut node = Command::new(program);
+    node.args(["--id", &id.to_string(), "--cluster", CLUSTER]);
+    node.args(["--port", &format!("{id}2380"), "--stop-with-stdin"]);
+    node.arg("--data-dir").arg(parent.join(format!("raftexample-{id}")));
+    if args.compat == Some(CompatMode::Raftexample) {
+        node.args(["--compat", "raftexample"]);
+    }
+    node
 }

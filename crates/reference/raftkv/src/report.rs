@@ -1,6 +1,5 @@
 //! The facts about a [first start](crate::first_start) that a node tells its peers and its operator.
 
-use std::collections::BTreeSet;
 use std::fmt;
 
 use serde::{Deserialize, Serialize};
@@ -22,9 +21,6 @@ pub(crate) struct Report {
     pub(crate) founder_count: u64,
     /// The members that the node knows.
     pub(crate) membership: Option<Membership>,
-    /// The members that the node has seen return on another disk.
-    #[serde(default)]
-    pub(crate) lost: BTreeSet<NodeId>,
 }
 
 /// A cluster's members, as of a log index.
@@ -108,7 +104,7 @@ impl fmt::Display for Obstacle {
                 f,
                 "cannot found the cluster, because a data directory was replaced during the \
                  first start. No node has any data yet, so stop all of them, empty their \
-                 directories, and start them again"
+                 directories, and bootstrap them again"
             ),
             Obstacle::NotAdded => write!(
                 f,
@@ -118,7 +114,9 @@ impl fmt::Display for Obstacle {
             Obstacle::AbsentVoters(absent) => write!(
                 f,
                 "waiting for {absent}: a new member needs a majority of the other voters, so \
-                 start them"
+                 start them. If they are lost for good, remove them with `raftkv conf del`. If \
+                 the cluster has no quorum for that, run a survivor once with \
+                 --force-new-cluster, and add this node under a new id"
             ),
         }
     }

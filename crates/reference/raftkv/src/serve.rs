@@ -13,9 +13,10 @@ use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Notify, oneshot, watch};
 use tokio::time::timeout;
 
-use crate::args::ServeArgs;
-use crate::disk::{DataDir, DirState};
+use crate::args::{CompatMode, ServeArgs};
+use crate::disk::{DataDir, DirMetadata, DirState};
 use crate::driver;
+use crate::expiry;
 use crate::first_start;
 use crate::http;
 use crate::peers::{PeerTls, accept, dial};
@@ -67,21 +68,28 @@ fn try_serve(args: &ServeArgs, service: Service) -> Result<ExitCode, String> {
     if !(args.force_new_cluster && directory.meta().state == DirState::Wiped) {
         directory.check_usable()?;
     }
-    check_bootstrap_flags(args, directory.meta().starts == 0)
-        .map_err(|reason| format!("{}: {reason}", settings.data_dir.display()))?;
+    let path = std::path::absolute(&settings.data_dir).unwrap_or(settings.data_dir.clone());
+    check_bootstrap_flags(args, directory.meta())
+        .map_err(|reason| format!("{}: {reason}", path.display()))?;
 
-    if args.force_new_cluster && directory.meta().cluster_id.is_none() {
-        return Err(format!("{}: {}", settings.data_dir.display(), driver::NOTHING_TO_FORCE));
-    }
     if args.bootstrap {
         directory.increment_start_count()?;
         slog::info!(log, "initialized the data directory; now start the node without --bootstrap");
         return Ok(ExitCode::SUCCESS);
     }
+    if directory.meta().cluster_id.is_none() && !settings.is_joining {
+        settings.check_founders()?;
+    }
 
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| format!("cannot start the async runtime: {error}"))?;
     let result = runtime.block_on(async {
+        let for_peers = [&args.tls_cert, &args.tls_ca];
+        let for_clients = [&args.access.client_tls_cert, &args.access.client_tls_ca];
+        for path in for_peers.into_iter().chain(for_clients).flatten() {
+            expiry::watch(path, &log)?;
+        }
+
         let peers = bind(settings.listen_peers.clone(), "peers").await?;
         let client_address =
             (settings.client_address.ip().to_string(), settings.client_address.port());
@@ -114,24 +122,41 @@ fn reserve_descriptors(wanted: usize) -> Result<usize, String> {
     }
 }
 
-/// Checks that the bootstrap flags are valid for the data directory, which is new if `is_new` is
-/// true.
-fn check_bootstrap_flags(args: &ServeArgs, is_new: bool) -> Result<(), &'static str> {
-    match (is_new, args.bootstrap) {
-        (false, true) => {
-            Err("the data directory is already initialized; start the node without --bootstrap")
-        }
-        (true, false) if args.force_new_cluster => {
-            Err("the data directory is empty; --force-new-cluster needs the data of a surviving \
-                 member")
-        }
-        (true, false) if args.require_bootstrap => {
-            Err("the data directory is empty; if this is a new member, run with --bootstrap \
-                 once; if the node has lost its data, remove it from the cluster and add it \
-                 under a new id")
-        }
-        _ => Ok(()),
+/// Checks that the bootstrap flags are valid for the data directory that `meta` describes.
+///
+/// An empty directory may belong to a new member, to one that has lost its disk, or to a volume that
+/// isn't mounted. Only the operator knows which, so a node never starts on one unasked. The exception
+/// is the imitation of raftexample, which has that bug too.
+fn check_bootstrap_flags(args: &ServeArgs, meta: &DirMetadata) -> Result<(), String> {
+    let is_empty = meta.starts == 0;
+    if args.bootstrap && !is_empty {
+        return Err(
+            "the data directory is already initialized; start the node without --bootstrap".into(),
+        );
     }
+    if args.force_new_cluster && meta.cluster_id.is_none() {
+        return Err(driver::NOTHING_TO_FORCE.into());
+    }
+
+    let is_implied = args.compat == Some(CompatMode::Raftexample) && !args.require_bootstrap;
+    if !is_empty || args.bootstrap || is_implied {
+        return Ok(());
+    }
+
+    let words: Vec<String> = std::env::args_os().map(|word| word.display().to_string()).collect();
+    let command = shlex::try_join(words.iter().map(String::as_str));
+    let command = command.expect("arguments contain no zero bytes");
+    let id = args.id;
+    Err(format!(
+        "the data directory is empty\n\
+         If node {id} has never run, initialize the directory once, and start it again:\n  \
+           {command} --bootstrap\n\
+         If it has run before, check the path and that its volume is mounted. If its data\n\
+         is lost, remove it, add the machine under an unused id, and bootstrap and start\n\
+         that node with --join:\n  \
+           raftkv conf del {id}\n  \
+           raftkv conf add NEW_ID URL"
+    ))
 }
 
 async fn bind((host, port): (String, u16), users: &str) -> Result<TcpListener, String> {
@@ -152,7 +177,7 @@ async fn run(
     let scheme = settings.access.scheme();
     slog::info!(shared.log, "serving clients at {scheme}://{}", settings.client_address);
 
-    let asked = pin!(stop_requested(stop_with_stdin));
+    let asked = pin!(stop_requested(stop_with_stdin, &shared.log));
     let code = run_member(&shared, tls, mailbox, peers, asked).await;
 
     let _ = stop.send(true);
@@ -256,10 +281,13 @@ fn start_node(
 
 /// Waits for SIGTERM, SIGINT or, if requested, the end of standard input. Returns a description of
 /// the cause.
-async fn stop_requested(stop_with_stdin: bool) -> &'static str {
+///
+/// SIGHUP is ignored, because tools send it after they renew a certificate, often to every node.
+async fn stop_requested(stop_with_stdin: bool, log: &slog::Logger) -> &'static str {
     let listen = |kind| signal(kind).expect("signal handlers can be installed");
     let mut terminate = listen(SignalKind::terminate());
     let mut interrupt = listen(SignalKind::interrupt());
+    let mut hangup = listen(SignalKind::hangup());
 
     let input_end = Arc::new(Notify::new());
     if stop_with_stdin {
@@ -271,10 +299,15 @@ async fn stop_requested(stop_with_stdin: bool) -> &'static str {
         });
     }
 
-    tokio::select! {
-        _ = terminate.recv() => "SIGTERM",
-        _ = interrupt.recv() => "SIGINT",
-        () = input_end.notified() => "standard input was closed",
+    loop {
+        tokio::select! {
+            _ = terminate.recv() => return "SIGTERM",
+            _ = interrupt.recv() => return "SIGINT",
+            () = input_end.notified() => return "standard input was closed",
+            _ = hangup.recv() => {
+                slog::warn!(log, "ignored SIGHUP; restart the node to load new certificates");
+            }
+        }
     }
 }
 

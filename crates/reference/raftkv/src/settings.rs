@@ -1,5 +1,6 @@
 //! Validates the server's arguments and derives its settings from them.
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::time::Duration;
@@ -19,8 +20,8 @@ use crate::url::Url;
 pub(crate) struct ServerSettings {
     pub(crate) id: NodeId,
     pub(crate) service: Service,
-    /// The peer URLs from `--cluster`, starting with node 1.
-    pub(crate) cluster: Vec<Url>,
+    /// The peer URLs from `--cluster`.
+    pub(crate) cluster: BTreeMap<NodeId, Url>,
     pub(crate) cluster_name: String,
     /// Whether `--join` was given.
     pub(crate) is_joining: bool,
@@ -58,15 +59,9 @@ impl ServerSettings {
     ///
     /// Returns a message that names the invalid argument.
     pub(crate) fn new(args: &ServeArgs, service: Service) -> Result<ServerSettings, String> {
-        let cluster = args.cluster.clone();
-        check_cluster(&cluster)?;
-        let position = usize::try_from(args.id).ok().and_then(|id| id.checked_sub(1));
-        let Some(local_peer) = position.and_then(|position| cluster.get(position)) else {
-            let count = cluster.len();
-            return Err(format!(
-                "--id {} is out of range: --cluster lists nodes 1 to {count}",
-                args.id
-            ));
+        let cluster = parse_cluster(&args.cluster)?;
+        let Some(local_peer) = cluster.get(&args.id) else {
+            return Err(format!("--id {0} is not in --cluster; list it there as {0}=URL", args.id));
         };
 
         let access = Credentials::read(&args.access, args.host)?;
@@ -120,7 +115,32 @@ impl ServerSettings {
 
     /// Returns this node's peer URL.
     pub(crate) fn own_url(&self) -> &Url {
-        &self.cluster[self.id as usize - 1]
+        &self.cluster[&self.id]
+    }
+
+    /// Returns the nodes in `--cluster`.
+    pub(crate) fn listed_nodes(&self) -> NodeSet {
+        self.cluster.keys().copied().collect()
+    }
+
+    /// Checks that the nodes in `--cluster` can found a cluster.
+    ///
+    /// Any other list may have gaps and repeat a URL, because a machine that has lost its disk
+    /// returns under a new ID.
+    ///
+    /// # Errors
+    ///
+    /// Fails unless the IDs start at 1 and have no gaps, and the URLs are distinct.
+    pub(crate) fn check_founders(&self) -> Result<(), String> {
+        let listed = self.listed_nodes();
+        let urls: BTreeSet<&Url> = self.cluster.values().collect();
+        if listed == NodeSet::first_n(urls.len() as u64) {
+            return Ok(());
+        }
+        Err(format!(
+            "--cluster lists {listed}, but the initial members of a cluster need the ids 1, 2, 3 \
+             and so on, each with a URL of its own. To enter an existing cluster, pass --join"
+        ))
     }
 
     /// Checks that this node may connect to a peer at `url`.
@@ -151,7 +171,7 @@ impl ServerSettings {
     }
 
     fn check_addresses(&self) -> Result<(), String> {
-        for url in &self.cluster {
+        for url in self.cluster.values() {
             self.check_dialable(url).map_err(|reason| format!("--cluster {reason}"))?;
         }
 
@@ -162,21 +182,24 @@ impl ServerSettings {
     }
 }
 
-fn check_cluster(urls: &[Url]) -> Result<(), String> {
-    if urls.len() as u64 > NodeSet::MAX {
-        return Err(format!(
-            "--cluster lists {} nodes; the maximum is {}",
-            urls.len(),
-            NodeSet::MAX
-        ));
-    }
+/// Parses the entries of `--cluster`. An entry without an ID gets its position in the list.
+fn parse_cluster(entries: &[String]) -> Result<BTreeMap<NodeId, Url>, String> {
+    let mut cluster = BTreeMap::new();
+    for (position, entry) in (1..).zip(entries) {
+        let (id, url) = match entry.split_once('=') {
+            Some((id, url)) => (id.parse().ok(), url),
+            None => (Some(position), entry.as_str()),
+        };
+        let Some(id) = id.filter(|id| (1..=NodeSet::MAX).contains(id)) else {
+            return Err(format!("--cluster {entry}: expected an id from 1 to {}", NodeSet::MAX));
+        };
 
-    for (index, url) in urls.iter().enumerate() {
-        if urls[..index].contains(url) {
-            return Err(format!("--cluster lists {url} twice"));
+        let url = Url::parse(url).map_err(|reason| format!("--cluster: {reason}"))?;
+        if cluster.insert(id, url).is_some() {
+            return Err(format!("--cluster lists node {id} twice"));
         }
     }
-    Ok(())
+    Ok(cluster)
 }
 
 fn config(args: &ServeArgs) -> Result<Config, String> {
@@ -255,13 +278,32 @@ mod tests {
     }
 
     #[test]
+    fn only_founders_need_consecutive_ids_and_distinct_urls() {
+        let [a, b] = ["http://127.0.0.1:1", "http://127.0.0.1:2"];
+        for (id, cluster, can_found) in [
+            (2, format!("2={b},1={a}"), true),
+            (2, format!("{a},2={b}"), true),
+            (4, format!("4={b}"), false),
+            (4, format!("{a},4={b}"), false),
+            (3, format!("{a},{b},{b}"), false),
+        ] {
+            let settings = settings(&format!("--id {id} --cluster {cluster}")).unwrap();
+            assert_eq!(settings.own_url().to_string(), b);
+            assert_eq!(settings.check_founders().is_ok(), can_found, "{cluster}");
+        }
+    }
+
+    #[test]
     fn errors_name_the_invalid_argument() {
         let far = "http://10.0.0.1:1";
         let bad = [
             ("--id 2", "--id 2"),
             ("--id 0", "--id 0"),
             ("--cluster nonsense", "--cluster"),
-            ("--cluster http://a:1,http://a:1", "twice"),
+            ("--cluster http://a:1,1=http://a:2", "node 1 twice"),
+            ("--cluster 0=http://a:1", "from 1 to 63"),
+            ("--cluster 64=http://a:1", "from 1 to 63"),
+            ("--cluster n1=http://a:1", "from 1 to 63"),
             ("--host example.org", "--host"),
             ("--host 0.0.0.0", "--host"),
             (&format!("--cluster {far}"), "not a loopback address"),

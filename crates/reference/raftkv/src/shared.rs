@@ -16,7 +16,7 @@ use tokio::sync::{Notify, OwnedSemaphorePermit, Semaphore, mpsc, oneshot, watch}
 
 use crate::address_book::AddressBook;
 use crate::cluster_id::{ClusterId, Founders};
-use crate::disk::{DataDir, DirState};
+use crate::disk::DataDir;
 use crate::log::LogRateLimiter;
 use crate::report::{Invitation, Obstacle, Report};
 use crate::settings::ServerSettings;
@@ -89,7 +89,9 @@ impl ExpulsionReason {
                 reason: HaltReason::Inconsistent,
                 detail: format!(
                     "this node has lost its vote and log: {by} recorded a different disk id for \
-                     it; remove it from the cluster and add it under a new id"
+                     it. Start it on its original data directory if that still exists. Otherwise, \
+                     remove it from the cluster and add it under a new id. If {by} is left over \
+                     from an earlier cluster, stop that node instead"
                 ),
             },
         }
@@ -137,6 +139,8 @@ pub(crate) struct SharedState {
     mailbox_capacity: Arc<Semaphore>,
     pub(crate) body_budget: BodyBudget,
     raft_status: Mutex<RaftStatus>,
+    /// The term of the last entry in the node's log.
+    pub(crate) last_term: AtomicU64,
     /// The total size of all keys and values.
     pub(crate) state_bytes: AtomicU64,
     address_book: Mutex<AddressBook>,
@@ -157,7 +161,7 @@ impl SharedState {
         let meta = directory.meta();
         let mut book = AddressBook::new(&settings.cluster);
         book.confirm_url(settings.id, settings.own_url());
-        for (id, disk) in meta.known_disks() {
+        for (id, disk) in meta.founders.iter().flat_map(Founders::disks) {
             book.record_disk(id, disk);
         }
         for (&id, url) in &meta.moved_members {
@@ -182,6 +186,7 @@ impl SharedState {
                 shortage: Notify::new(),
             },
             raft_status: Mutex::default(),
+            last_term: AtomicU64::default(),
             state_bytes: AtomicU64::default(),
             address_book: Mutex::new(book),
             members_known: Notify::new(),
@@ -214,7 +219,6 @@ impl SharedState {
             founders: meta.founders,
             founder_count,
             membership: Some(self.raft_status().into()),
-            lost: meta.lost_members,
         }
     }
 
@@ -231,15 +235,6 @@ impl SharedState {
         self.directory().enter_cluster(cluster_id, founders)
     }
 
-    /// Durably records the disk of a joining node, unless a disk is already known for it.
-    pub(crate) fn register_disk(&self, id: NodeId, disk: u64) -> Result<(), String> {
-        if self.address_book(|book| book.disk_id(id)).is_none() {
-            self.directory().register_disk(id, disk)?;
-            self.update_address_book(|book| book.record_disk(id, disk));
-        }
-        Ok(())
-    }
-
     /// Stores the peer URL that a member has announced, unless the flags or the store have it. A
     /// failure is only logged, since the URL is not needed until the next start.
     pub(crate) fn remember_url(&self, id: NodeId, url: &Url) {
@@ -252,8 +247,8 @@ impl SharedState {
     }
 
     /// Marks the data directory as unusable. The caller halts even if that fails.
-    pub(crate) fn mark_unusable(&self, reason: DirState) {
-        if let Err(error) = self.directory().mark_unusable(reason) {
+    pub(crate) fn mark_unusable(&self) {
+        if let Err(error) = self.directory().mark_unusable() {
             slog::error!(self.log, "{error}");
         }
     }
@@ -317,21 +312,6 @@ impl SharedState {
         if changed {
             self.book_version.send_modify(|version| *version += 1);
         }
-    }
-
-    /// Returns the reason to reject node `id`, or `None` if it is acceptable. `disk` is the ID of
-    /// that node's data directory.
-    pub(crate) fn expulsion(&self, id: NodeId, disk: u64) -> Option<ExpulsionReason> {
-        self.address_book(|book| {
-            // A lost disk takes precedence, because the node acts on a single report of it.
-            if book.has_lost_disk(id, disk) {
-                Some(ExpulsionReason::LostDisk)
-            } else if book.is_removed(id) {
-                Some(ExpulsionReason::Removed)
-            } else {
-                None
-            }
-        })
     }
 
     /// Subscribes to changes of the address book.

@@ -146,18 +146,17 @@ pub(crate) enum ConfCommand {
         #[command(flatten)]
         servers: ServerArgs,
     },
-    /// Add a member or promote a learner; start a new member with --join afterwards
+    /// Add a member or promote a learner; then bootstrap a new member, and start it with --join
     Add {
-        /// Node ID from 1 to 63; must be unused, or belong to a removed node that still has its
-        /// data directory
+        /// Node ID from 1 to 63; a new member needs one that has never been used
         id: u64,
         /// Peer URL of the node
         url: String,
         /// Add the node as a non-voting learner
         #[arg(long)]
         learner: bool,
-        /// Proceed even if the ID or the URL already belongs to a member, or the change would leave
-        /// the cluster without a connected majority of voters
+        /// Proceed even if the ID or the URL already belongs to a member, the ID is that of a former
+        /// member, or the change would leave the cluster without a connected majority of voters
         #[arg(long)]
         force: bool,
         #[command(flatten)]

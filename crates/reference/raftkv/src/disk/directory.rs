@@ -14,11 +14,11 @@
 //! * The directory is bound to one node id and one [`ClusterId`].
 //! * A directory that lost its log is not mistaken for a new one. `has_been_active` is made durable
 //!   before the node sends its first message or reply, and from then on an empty log is an error.
-//! * If the whole directory is lost, its replacement gets a different random disk id, which the
-//!   other members detect (see [`crate::first_start`]). The node records their verdict, so that
-//!   it stays down even if they are unreachable at its next start.
+//! * If the whole directory is lost, the node refuses to start. A replacement that is bootstrapped
+//!   anyway gets a different random disk id, which the other members detect (see
+//!   [`crate::first_start`]).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::fs::{self, DirBuilder, File, Permissions, TryLockError};
 use std::io::{ErrorKind, Write};
 use std::os::unix::fs::{DirBuilderExt, PermissionsExt};
@@ -58,9 +58,6 @@ pub(crate) struct DirMetadata {
     /// The disk ID with which each added member has asked this node to register it.
     #[serde(default)]
     pub(crate) registered_disks: BTreeMap<NodeId, u64>,
-    /// The members that have last connected to this node from another disk than their own.
-    #[serde(default)]
-    pub(crate) lost_members: BTreeSet<NodeId>,
     /// The peer URL of each member that has announced one that was neither in the store nor in
     /// `--cluster`.
     #[serde(default)]
@@ -68,7 +65,7 @@ pub(crate) struct DirMetadata {
     /// A random ID for this directory, which lets peers detect that the directory has been
     /// replaced.
     pub(crate) disk: u64,
-    /// The number of times that a node has started on this directory.
+    /// The number of times that a node has started on this directory, including `--bootstrap`.
     pub(crate) starts: u64,
     /// Whether a node that used this directory may have sent a message to a peer or a reply to a
     /// client.
@@ -82,8 +79,8 @@ pub(crate) struct DirMetadata {
 pub(crate) enum DirState {
     #[default]
     Usable,
-    /// A peer reported that this node previously used a different data directory, or had
-    /// acknowledged entries that are missing from this one.
+    /// The cluster has committed another disk ID for this node, or entries that the node had
+    /// acknowledged and that are missing from this directory.
     Wiped,
 }
 
@@ -152,7 +149,7 @@ impl DataDir {
         }
         Err(format!(
             "{}: a peer reported that this node has lost its original data; remove node {} from \
-             the cluster, and add it under a new id with an empty data directory",
+             the cluster, and add it under a new id with another data directory",
             self.path.display(),
             self.meta.id
         ))
@@ -185,24 +182,13 @@ impl DataDir {
         })
     }
 
-    /// Durably records the disk ID of a node that is joining.
+    /// Durably records the disk ID of a node that is joining, unless it already has one.
     pub(crate) fn register_disk(&mut self, id: NodeId, disk: u64) -> Result<(), String> {
-        self.update(|meta| {
-            meta.registered_disks.insert(id, disk);
-        })
-    }
-
-    /// Durably records whether a member has lost its disk. Writes nothing if that is already known.
-    pub(crate) fn set_lost(&mut self, id: NodeId, is_lost: bool) -> Result<(), String> {
-        if self.meta.lost_members.contains(&id) == is_lost {
+        if self.meta.registered_disks.contains_key(&id) {
             return Ok(());
         }
         self.update(|meta| {
-            if is_lost {
-                meta.lost_members.insert(id);
-            } else {
-                meta.lost_members.remove(&id);
-            }
+            meta.registered_disks.insert(id, disk);
         })
     }
 
@@ -238,10 +224,9 @@ impl DataDir {
         self.update(|meta| meta.has_been_active = true)
     }
 
-    /// Durably marks the directory as unusable for the given reason, so that a node refuses to
-    /// start on it.
-    pub(crate) fn mark_unusable(&mut self, reason: DirState) -> Result<(), String> {
-        self.update(|meta| meta.state = reason)
+    /// Durably marks the directory as unusable, so that a node refuses to start on it.
+    pub(crate) fn mark_unusable(&mut self) -> Result<(), String> {
+        self.update(|meta| meta.state = DirState::Wiped)
     }
 
     /// Changes the metadata. The change only becomes visible once it is durable, so that a failed
@@ -279,12 +264,6 @@ fn sync_parent(path: &Path) -> std::io::Result<()> {
 }
 
 impl DirMetadata {
-    /// Returns the node ID and disk ID of every founder and every registered member.
-    pub(crate) fn known_disks(&self) -> impl Iterator<Item = (NodeId, u64)> {
-        let founders = self.founders.iter().flat_map(Founders::disks);
-        founders.chain(self.registered_disks.iter().map(|(&id, &disk)| (id, disk)))
-    }
-
     /// Reads the metadata of the directory at `path`, or returns `None` if it has none yet.
     ///
     /// # Errors
@@ -340,7 +319,6 @@ mod tests {
             cluster_id: Some(ClusterId::random()),
             founders: Some(Founders(vec![u64::MAX, 4, 5])),
             registered_disks: BTreeMap::from([(4, 6)]),
-            lost_members: BTreeSet::from([2]),
             moved_members: BTreeMap::from([(1, "http://127.0.0.1:9".into())]),
             disk: 5,
             starts: 7,

@@ -37,7 +37,7 @@ use tokio::sync::oneshot;
 
 use crate::address_book;
 use crate::address_book::MemberRecord;
-use crate::disk::{DirMetadata, DirState, RealDisk};
+use crate::disk::{DirMetadata, RealDisk};
 use crate::random::OsRandom;
 use crate::settings::ServerSettings;
 use crate::shared::{DriverEvent, ExpulsionReason, SharedState, StoreScan};
@@ -197,6 +197,7 @@ impl Driver {
 
         loop {
             // Publish the status before the replies, so that it is never older than a reply.
+            self.shared.last_term.store(self.node.last_term(), Relaxed);
             self.shared.set_raft_status(self.node.raft_status());
             if let Some(halt) = self.perform() {
                 return halt;
@@ -270,6 +271,7 @@ impl Driver {
         let input = match event {
             DriverEvent::Message { from, message, capacity } => {
                 drop(capacity);
+                self.halt_if_contradicted(from, &message);
                 if self.halt.is_some() {
                     return;
                 }
@@ -347,7 +349,7 @@ impl Driver {
                 Effect::Submit { token, effects } => self.background.submit(token, effects),
                 Effect::Halt(halt) => {
                     if halt.reason == HaltReason::Inconsistent && self.node.has_lost_entries() {
-                        self.shared.mark_unusable(DirState::Wiped);
+                        self.shared.mark_unusable();
                     }
                     self.shared.set_raft_status(self.node.raft_status());
                     return Some(halt);
@@ -568,11 +570,25 @@ impl Driver {
         }
     }
 
+    /// Halts this node if a message shows that the leader lacks an entry that this node has
+    /// committed. The data directory stays usable, because it isn't the one that has lost data.
+    fn halt_if_contradicted(&mut self, leader: NodeId, message: &RaftMessage) {
+        let Some(index) = self.node.contradicted_index(message) else { return };
+        let detail = format!(
+            "the log of the leader, node {leader}, contradicts entry {index}, which this node has \
+             committed. This happens if a member is restored from a copy. Keep {}, because it \
+             may hold the only copy of some writes. To read them, remove this node from the \
+             cluster, and run it once with --force-new-cluster",
+            self.shared.settings.data_dir.display()
+        );
+        self.halt = Some(Halt { reason: HaltReason::Inconsistent, detail });
+    }
+
     /// Halts this node if enough peers report that it was removed or has lost its disk.
     ///
     /// A removal must be reported by a majority of the other members, because a single peer may not
-    /// know yet that this node was added again. One report of a lost disk is enough, because a disk
-    /// ID is committed and never changes.
+    /// know yet that this node was added again. One report of a lost disk is enough, because a peer
+    /// only holds a committed disk ID against a node that has started, and that never changes.
     fn halt_if_expelled(&mut self, why: ExpulsionReason) {
         let mut others = self.members();
         if others.is_empty() {
@@ -582,7 +598,7 @@ impl Driver {
 
         let is_majority = !others.is_empty() && others.has_majority_in(self.expelled_by);
         if why == ExpulsionReason::LostDisk {
-            self.shared.mark_unusable(DirState::Wiped);
+            self.shared.mark_unusable();
         }
 
         if is_majority || why == ExpulsionReason::LostDisk {
@@ -614,11 +630,11 @@ impl Driver {
             return Some(halt);
         }
 
-        // An ID is a position in the list, so unused IDs below that of a member are unavoidable.
+        // If IDs are positions in the list, unused ones below that of a member are unavoidable.
         let members = self.members();
-        let listed = members.iter().max()? + 1..=settings.cluster.len() as u64;
+        let listed = settings.listed_nodes().difference(NodeSet::first_n(members.iter().max()?));
         let unknown: NodeSet =
-            listed.filter(|&id| !shared.address_book(|book| book.is_removed(id))).collect();
+            listed.iter().filter(|&id| !shared.address_book(|book| book.is_removed(id))).collect();
 
         if unknown.is_empty() {
             return None;
@@ -627,7 +643,7 @@ impl Driver {
         let detail = format!(
             "cluster mismatch: {} holds a cluster whose members are {members}, but --cluster also \
              lists {unknown}. Restart with the original --cluster to keep this data and add them \
-             with `raftkv conf add`, or with an empty data directory to join them",
+             with `raftkv conf add`, or bootstrap another data directory to join them",
             settings.data_dir.display()
         );
         Some(Halt { reason: HaltReason::Inconsistent, detail })
@@ -649,13 +665,12 @@ impl Driver {
         let foreign = self.foreign_peers.difference(members).iter().filter(|&id| !is_removed(id));
         let foreign: NodeSet = foreign.collect();
 
-        let listed = NodeSet::first_n(settings.cluster.len() as u64);
-        if members.contains(settings.id) && listed.has_majority_in(foreign) {
+        if members.contains(settings.id) && settings.listed_nodes().has_majority_in(foreign) {
             let detail = format!(
                 "cluster id mismatch: the data directory {} belongs to a cluster with \
                      members {members}, but nodes {foreign} in --cluster belong to a different \
-                     cluster. Restart with the original --cluster to keep this data, or with an \
-                     empty data directory to join them",
+                     cluster. Restart with the original --cluster to keep this data, or \
+                     bootstrap another data directory to join them",
                 settings.data_dir.display()
             );
             self.halt = Some(Halt { reason: HaltReason::Inconsistent, detail });

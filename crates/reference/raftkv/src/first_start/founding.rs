@@ -1,8 +1,8 @@
 //! The protocol by which the initial members, or *founders*, agree on a new cluster.
 //!
-//! A node on an empty directory can't tell whether it is new or has lost its disk, and its flags
-//! are the same in both cases. If a majority of such nodes could simply start Raft, they would
-//! outvote the node that has the data. A cluster is therefore identified by its founders' disks:
+//! An operator may bootstrap a founder again after it has lost its disk, and it then looks like a new
+//! one. If a majority of such nodes could simply start Raft, they would outvote the node that has
+//! the data. A cluster is therefore identified by its founders' disks:
 //!
 //! 1. Each founder syncs a random ID for its disk.
 //! 2. Once it has heard the disk IDs of all founders, it syncs that list. A disk records only one

@@ -1,14 +1,19 @@
 //! The first start, in which a data directory gets its cluster ID.
 //!
-//! An empty directory may be that of a new node, or the replacement for a lost disk. Only its peers
-//! can tell, so the node doesn't start Raft yet. It keeps asking each peer for a [`Report`], and
-//! tells clients what it is waiting for.
+//! The operator declares a member to be new with `--bootstrap`, but may also run that on the
+//! replacement for a lost disk. Only its peers can tell, so the node doesn't start Raft yet. It keeps
+//! asking each peer for a [`Report`], and tells clients what it is waiting for.
+//!
+//! A peer that knows another disk for the node makes it stop. That never disables the directory,
+//! because the peer may be left over from an earlier cluster.
 //!
 //! The decisions are pure functions of the reports: [`founding`] has that of an initial member, and
 //! [`joining`] that of an added one. This module does their I/O.
 
 mod founding;
 mod joining;
+#[cfg(test)]
+mod tests;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -18,7 +23,6 @@ use squall_system::{Halt, NodeId, NodeSet};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::disk::DirState;
 use crate::driver::disk_failed;
 use crate::peers::{Answer, PeerTls, dial};
 use crate::report::{Invitation, Obstacle, Report};
@@ -47,7 +51,7 @@ pub(crate) async fn run(shared: &Arc<SharedState>, tls: Option<&PeerTls>) -> Res
     let mut last_logged = None;
     loop {
         let obstacle = if shared.settings.is_joining {
-            try_join(shared, &survey)
+            try_join(shared, &survey.reports)
         } else {
             try_found(shared, &survey.reports)
         };
@@ -66,7 +70,7 @@ pub(crate) async fn run(shared: &Arc<SharedState>, tls: Option<&PeerTls>) -> Res
         tokio::select! {
             Some(done) = survey.questions.join_next() => {
                 let (peer, answer) = done.expect("asking a peer doesn't panic");
-                survey.record(shared, peer, answer)?;
+                survey.record(&shared.log, peer, answer)?;
             }
             _ = book.changed() => {}
             () = sleep(QUIET_PERIOD), if is_quiet => {}
@@ -91,13 +95,12 @@ fn try_found(shared: &SharedState, reports: &Reports) -> Result<Option<Obstacle>
 }
 
 /// Joins the inviting cluster if the answers allow it. Returns `None` once the node may start Raft.
-fn try_join(shared: &SharedState, survey: &Survey) -> Result<Option<Obstacle>, String> {
+fn try_join(shared: &SharedState, reports: &Reports) -> Result<Option<Obstacle>, String> {
     let Some(Invitation { cluster_id, founders }) = shared.invitation.get().cloned() else {
         return Ok(Some(Obstacle::NotAdded));
     };
 
-    let listed = NodeSet::first_n(shared.settings.cluster.len() as u64);
-    let obstacle = joining::obstacle(shared.settings.id, listed, &survey.reports, survey.fellows);
+    let obstacle = joining::obstacle(shared.settings.id, reports);
     if obstacle.is_none() {
         shared.enter_cluster(cluster_id, founders)?;
         slog::info!(shared.log, "joined cluster {cluster_id}");
@@ -111,8 +114,6 @@ struct Survey {
     questions: JoinSet<(NodeId, Result<Answer, String>)>,
     peers: BTreeMap<NodeId, SurveyedPeer>,
     reports: Reports,
-    /// The peers that have registered this node's disk while they are still joining themselves.
-    fellows: NodeSet,
     /// The peers that have reported this node's removal.
     removed_by: NodeSet,
 }
@@ -154,14 +155,13 @@ impl Survey {
     /// must halt.
     fn record(
         &mut self,
-        shared: &SharedState,
+        log: &slog::Logger,
         id: NodeId,
         answer: Result<Answer, String>,
     ) -> Result<(), Halt> {
         let peer = self.peers.get_mut(&id).expect("the peer was asked");
         peer.is_being_asked = false;
         self.reports.remove(&id);
-        self.fellows.remove(id);
         self.removed_by.remove(id);
 
         match answer {
@@ -172,16 +172,14 @@ impl Survey {
                 }
                 self.reports.insert(id, report);
             }
-            Ok(Answer::Fellow) => self.fellows.insert(id),
             Ok(Answer::NotRegistered) => {}
             Ok(Answer::Expelled(ExpulsionReason::Removed)) => self.removed_by.insert(id),
             Ok(Answer::Expelled(ExpulsionReason::LostDisk)) => {
-                shared.mark_unusable(DirState::Wiped);
                 return Err(ExpulsionReason::LostDisk.halt(NodeSet::from_iter([id])));
             }
             Err(failure) if failure == peer.last_failure => {}
             Err(failure) => {
-                slog::warn!(shared.log, "cannot reach node {id} at {failure}");
+                slog::warn!(log, "cannot reach node {id} at {failure}");
                 peer.last_failure = failure;
             }
         }

@@ -15,8 +15,8 @@ use hyper::header::HeaderMap;
 use hyper::{Request as HttpRequest, StatusCode};
 use serde_json::{Value, json};
 use squall_system::{
-    AdminRequest, ConfChange, ConfTransition, NodeId, NodeSet, Op, OpKind, RaftStatus, ReadMode,
-    Refusal, Reply, Request, SessionSeq,
+    AdminRequest, ConfChange, ConfTransition, NodeId, NodeSet, Op, OpKind, Output, RaftStatus,
+    ReadMode, Refusal, Reply, Request, Response, SessionSeq,
 };
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout};
@@ -242,18 +242,17 @@ async fn check_change(
     change: ConfChange,
     url: Option<&Url>,
 ) -> Result<(), Box<HttpResponse>> {
-    // This node may be behind, for example just after a start. A linearizable read brings its
-    // membership and its address book up to date.
-    let op = Op::Get { key: member_key(change.node()) };
-    let read = Request::Op { op, read: ReadMode::ReadIndex, session: None };
-    match submit(shared, read).await? {
-        Reply::Ok { .. } => {}
-        failed => return Err(Box::new(response::reply(shared, failed))),
-    }
+    // This node may be behind, for example just after a start. The read in this call also brings
+    // its membership and its address book up to date.
+    let id = change.node();
+    let is_former_member = is_former_member(shared, id).await?;
 
     let refusal = |error| Box::new(response::error(&error));
     if let Some(url) = url {
-        check_address(shared, change.node(), url).map_err(refusal)?;
+        if is_former_member {
+            return Err(refusal(used_id_error(id, free_id(shared).await?)));
+        }
+        check_address(shared, id, url).map_err(refusal)?;
     }
 
     let deadline = Instant::now() + CONNECT_GRACE;
@@ -263,14 +262,59 @@ async fn check_change(
     check_quorum(shared, change).map_err(refusal)
 }
 
+/// Returns whether node `id` has been removed from the cluster, according to a linearizable read.
+async fn is_former_member(shared: &SharedState, id: NodeId) -> Result<bool, Box<HttpResponse>> {
+    let op = Op::Get { key: member_key(id) };
+    let read = Request::Op { op, read: ReadMode::ReadIndex, session: None };
+    let record = match submit(shared, read).await? {
+        Reply::Ok { response: Response::Output(Output::Value(value)), .. } => {
+            value.and_then(|value| MemberRecord::decode(&value))
+        }
+        failed => return Err(Box::new(response::reply(shared, failed))),
+    };
+
+    // A record alone proves nothing, because it precedes an addition that may have failed.
+    let has_left = record.is_some_and(|record| record.leaving);
+    let has_run = shared.address_book(|book| book.disk_id(id)).is_some();
+    Ok((has_left || has_run) && !all_members(&shared.raft_status()).contains(id))
+}
+
+/// Returns the lowest ID that no member has ever had.
+async fn free_id(shared: &SharedState) -> Result<Option<NodeId>, Box<HttpResponse>> {
+    let others = NodeSet::first_n(NodeSet::MAX).difference(all_members(&shared.raft_status()));
+    for id in others.iter() {
+        if !is_former_member(shared, id).await? {
+            return Ok(Some(id));
+        }
+    }
+    Ok(None)
+}
+
+/// Creates the refusal to add a former member. Its ID stays bound to its disk, so on any other disk
+/// it would count as a voter that can never start.
+fn used_id_error(id: NodeId, free: Option<NodeId>) -> HttpError {
+    let advice = match free {
+        Some(free) => format!("give a new node the free id {free}"),
+        None => "no id is free".to_owned(),
+    };
+    let reason = format!(
+        "node {id} is a former member, and can only return with its original data directory; \
+         {advice}. If it still has that directory, pass --force or add ?force to the URL"
+    );
+    HttpError::new(StatusCode::CONFLICT, reason)
+}
+
+fn all_members(view: &RaftStatus) -> NodeSet {
+    view.voters.union(view.outgoing).union(view.learners)
+}
+
 /// Rejects adding node `id` at `url` if either already belongs to a member, unless both do.
 ///
 /// # Errors
 ///
 /// Returns 409, with the member and its address.
 fn check_address(shared: &SharedState, id: NodeId, url: &Url) -> Result<(), HttpError> {
-    let view = shared.raft_status();
-    for member in view.voters.union(view.outgoing).union(view.learners).iter() {
+    for member in all_members(&shared.raft_status()).iter() {
         let Some(known) = shared.address_book(|book| book.url(member).cloned()) else { continue };
         let advice = if member == id && known != *url {
             "give a new node an unused id"
@@ -294,10 +338,7 @@ async fn propose_change(
     change: ConfChange,
     url: Option<Url>,
 ) -> HttpResponse {
-    let id = change.node();
-    let leaving = url.is_none();
-    if let Some(url) = url.or_else(|| shared.address_book(|book| book.url(id).cloned())) {
-        let op = MemberRecord { url, leaving }.put(id);
+    for op in member_records(shared, change.node(), url) {
         let read = ReadMode::ReadIndex;
         match submit(shared, Request::Op { op, read, session: None }).await {
             Ok(Reply::Ok { .. }) => {}
@@ -315,6 +356,28 @@ async fn propose_change(
     let changes = vec![change];
     let transition = ConfTransition::Auto;
     respond(shared, Request::Admin(AdminRequest::Reconfigure { changes, transition })).await
+}
+
+/// Returns the writes that must precede the addition of node `id` at `url`, or its removal if `url`
+/// is `None`.
+fn member_records(shared: &SharedState, id: NodeId, url: Option<Url>) -> Vec<Op> {
+    let known_url = |id| shared.address_book(|book| book.url(id).cloned());
+    let Some(url) = url else {
+        return Vec::from_iter(
+            known_url(id).map(|url| MemberRecord { url, leaving: true }.put(id)),
+        );
+    };
+
+    // The new member's flags may name nobody else, and it must be able to reach a founder that has
+    // missed its addition. So store every address that the store doesn't have yet.
+    let mut writes = Vec::new();
+    for member in all_members(&shared.raft_status()).iter() {
+        let Some(url) = known_url(member) else { continue };
+        let value = MemberRecord { url, leaving: false }.encode();
+        writes.push(Op::Cas { key: member_key(member), expect: None, value });
+    }
+    writes.push(MemberRecord { url, leaving: false }.put(id));
+    writes
 }
 
 /// Returns whether the node named in `change` already has the requested role (voter or learner). If
@@ -373,6 +436,7 @@ pub(super) fn status(shared: &SharedState) -> HttpResponse {
         "commit": view.commit,
         "applied": view.applied,
         "first_index": view.first_index,
+        "last_term": shared.last_term.load(Relaxed),
         "last_index": view.last_index,
         "digest": format!("{:016x}", view.digest),
         "members": member_list(shared, &view),
@@ -398,8 +462,7 @@ pub(super) fn health(shared: &SharedState) -> HttpResponse {
 }
 
 fn member_list(shared: &SharedState, view: &RaftStatus) -> Vec<Value> {
-    let members = view.voters.union(view.outgoing).union(view.learners);
-    members.iter().map(|id| member(shared, view, id)).collect()
+    all_members(view).iter().map(|id| member(shared, view, id)).collect()
 }
 
 fn member(shared: &SharedState, view: &RaftStatus, id: NodeId) -> Value {

@@ -108,7 +108,7 @@ async fn receive(
             frame = reader.next() => frame?,
             // Drop the connection. When the peer reconnects, the handshake tells it why it is
             // rejected.
-            _ = book.wait_for(|_| shared.expulsion(peer, disk).is_some()) => return Ok(()),
+            _ = book.wait_for(|_| shared.address_book(|book| book.rejects(peer, disk))) => return Ok(()),
         };
 
         let Some(frame) = PeerFrame::decode(kind, &content) else {

@@ -23,7 +23,7 @@
 //! other has the token. Without `--token-file`, both sides use an empty token.
 //!
 //! A `REFUSAL` is not authenticated, so the dialer only logs it. Any decision that can make the
-//! dialer halt is an [`HandshakeDecision`] in an authenticated `RESPONSE`.
+//! dialer halt is an [`Admission`] in an authenticated `RESPONSE`.
 //!
 //! Later frames are not authenticated, so use TLS if an attacker can tamper with the traffic.
 
@@ -32,13 +32,14 @@ use serde::{Deserialize, Serialize};
 use squall_system::NodeId;
 use tokio::io::WriteHalf;
 
+use super::admission::{self, Admission, Caller, PeerRecords};
 use super::{Connection, Stream};
 use crate::cluster_id::{ClusterId, Founders};
 use crate::random::random_bytes;
 use crate::report::{Invitation, Report};
 use crate::wire::{self, ConnectionError};
 
-use crate::shared::{DriverEvent, ExpulsionReason, SharedState};
+use crate::shared::{ExpulsionReason, SharedState};
 use crate::url::Url;
 
 /// The version of the peer protocol.
@@ -77,44 +78,25 @@ impl From<std::io::Error> for HandshakeError {
     }
 }
 
-/// The accepting node's decision on whether to admit a connecting peer that has the right token and
-/// cluster name.
-#[derive(Clone, Copy, Serialize, Deserialize)]
-enum HandshakeDecision {
-    Accepted,
-    Expelled(ExpulsionReason),
-    /// The two nodes have different cluster IDs.
-    Foreign,
-    /// One of the two nodes has no cluster ID yet.
-    NotJoined,
-}
-
 /// The first handshake frame sent by the node that opened the connection.
 #[derive(Serialize, Deserialize)]
 struct Hello {
     from: NodeId,
     to: NodeId,
     nonce: Nonce,
-    /// The random ID of the sender's data directory.
-    disk: u64,
-    cluster_id: Option<ClusterId>,
+    #[serde(flatten)]
+    caller: Caller,
     cluster: String,
     peer: String,
     client: String,
     /// The founders of the sender's cluster, for a recipient that is joining.
     founders: Option<Founders>,
-    /// The disk ID that the sender knows for the recipient.
-    expected_disk: Option<u64>,
-    /// The cluster that the sender is joining, whose members are asked to register its disk.
-    joining: Option<ClusterId>,
 }
 
 /// A peer's answer to a node in its first start.
 pub(crate) enum Answer {
     /// The peer's report. If this node is joining, the peer has also registered its disk.
     Report(Report),
-    /// The peer is joining the same cluster as this node, and has registered this node's disk.
-    Fellow,
     /// This node is joining, but has no invitation from the peer's cluster.
     NotRegistered,
     /// The peer doesn't accept this node as a member.
@@ -130,19 +112,17 @@ pub(super) async fn dial(
     let (response, (mut reader, writer)) = greet(shared, to, None, stream).await?;
     let report = response.report;
     match response.admission {
-        HandshakeDecision::Foreign => {
-            Err(HandshakeError::Foreign(foreign(shared, to, report.cluster_id)))
-        }
+        Admission::Foreign => Err(HandshakeError::Foreign(foreign(shared, to, report.cluster_id))),
         // A peer on an unexpected disk has no authority to expel this node. Otherwise one stale data
         // directory could make every healthy member halt.
         _ if shared.address_book(|book| book.has_lost_disk(to, report.disk)) => {
             Err(HandshakeError::Rejected(lost_disk(to)))
         }
-        HandshakeDecision::Expelled(why) => Err(HandshakeError::Expelled(why)),
-        HandshakeDecision::NotJoined => {
+        Admission::Expelled(why) => Err(HandshakeError::Expelled(why)),
+        Admission::NotJoined => {
             Err(HandshakeError::Rejected("the peer has yet to complete its first start".into()))
         }
-        HandshakeDecision::Accepted => {
+        Admission::Accepted => {
             reader.mark_authenticated();
             shared.update_address_book(|book| book.record_client_url(to, response.client));
             Ok((reader, writer))
@@ -158,18 +138,9 @@ pub(super) async fn ask(
 ) -> Result<Answer, HandshakeError> {
     let joining = shared.invitation.get().map(|invitation| invitation.cluster_id);
     let (response, _) = greet(shared, to, joining, stream).await?;
-    let HelloResponse { admission, report, is_fellow, .. } = response;
-
-    if let HandshakeDecision::Expelled(why) = admission {
-        // As in `dial`, a peer on an unexpected disk has no authority.
-        if shared.address_book(|book| book.has_lost_disk(to, report.disk)) {
-            return Err(HandshakeError::Rejected(lost_disk(to)));
-        }
+    let HelloResponse { admission, report, .. } = response;
+    if let Admission::Expelled(why) = admission {
         return Ok(Answer::Expelled(why));
-    }
-
-    if is_fellow {
-        return Ok(Answer::Fellow);
     }
 
     let is_registered = joining.is_some() && report.cluster_id == joining;
@@ -212,14 +183,11 @@ async fn greet(
         from: settings.id,
         to,
         nonce: random_bytes(),
-        disk: own.disk,
-        cluster_id: own.cluster_id,
+        caller: Caller { disk: own.disk, cluster_id: own.cluster_id, joining },
         cluster: settings.cluster_name.clone(),
         peer: settings.own_url().to_string(),
         client: settings.client_url.clone(),
         founders: own.founders,
-        expected_disk: shared.address_book(|book| book.disk_id(to)),
-        joining,
     };
     let proofs = Proofs::new(&settings.token, theirs, hello.nonce);
     send(&mut writer, wire::HELLO, &proofs.sign(b"dial", &hello)).await?;
@@ -243,14 +211,10 @@ async fn greet(
 /// The accepting node's authenticated response to a [`Hello`].
 #[derive(Serialize, Deserialize)]
 struct HelloResponse {
-    admission: HandshakeDecision,
+    admission: Admission,
     #[serde(flatten)]
     report: Report,
     client: String,
-    /// Whether both nodes are joining the same cluster, and the sender has registered the
-    /// recipient's disk.
-    #[serde(default)]
-    is_fellow: bool,
 }
 
 /// Performs the handshake on an incoming connection, and records the peer's addresses. Returns the
@@ -268,10 +232,9 @@ pub(super) async fn accept(
     let (kind, message) = reader.next().await?;
     let decided = authenticate(shared, ours, kind, &message).and_then(|(hello, url, proofs)| {
         let admission = admit(shared, &hello, &url)?;
-        let is_fellow = register_fellow(shared, &hello)?;
-        Ok((hello, proofs, admission, is_fellow))
+        Ok((hello, proofs, admission))
     });
-    let (hello, proofs, admission, is_fellow) = match decided {
+    let (hello, proofs, admission) = match decided {
         Ok(decided) => decided,
         Err(reason) => {
             send(&mut writer, wire::REFUSAL, reason.as_bytes()).await?;
@@ -280,21 +243,23 @@ pub(super) async fn accept(
     };
 
     let client = settings.client_url.clone();
-    let response = HelloResponse { admission, report: shared.report(), client, is_fellow };
+    let response = HelloResponse { admission, report: shared.report(), client };
     send(&mut writer, wire::RESPONSE, &proofs.sign(b"accept", &response)).await?;
 
     let from = hello.from;
     Err(HandshakeError::Rejected(match admission {
-        HandshakeDecision::Accepted => {
+        Admission::Accepted => {
             reader.mark_authenticated();
-            return Ok(Some(((from, hello.disk), (reader, writer))));
+            return Ok(Some(((from, hello.caller.disk), (reader, writer))));
         }
-        HandshakeDecision::NotJoined => return Ok(None),
-        HandshakeDecision::Expelled(ExpulsionReason::Removed) => {
+        Admission::NotJoined => return Ok(None),
+        Admission::Expelled(ExpulsionReason::Removed) => {
             format!("node {from} was removed from the cluster")
         }
-        HandshakeDecision::Expelled(ExpulsionReason::LostDisk) => lost_disk(from),
-        HandshakeDecision::Foreign => foreign(shared, from, hello.cluster_id),
+        Admission::Expelled(ExpulsionReason::LostDisk) => lost_disk(from),
+        Admission::Foreign => {
+            foreign(shared, from, hello.caller.cluster_id.or(hello.caller.joining))
+        }
     }))
 }
 
@@ -302,64 +267,34 @@ pub(super) async fn accept(
 ///
 /// # Errors
 ///
-/// Fails if the peer's disk ID, or a change in whether it has lost its disk, can't be synced.
-fn admit(shared: &SharedState, hello: &Hello, url: &Url) -> Result<HandshakeDecision, String> {
+/// Fails if the disk ID of a joining peer can't be synced.
+fn admit(shared: &SharedState, hello: &Hello, url: &Url) -> Result<Admission, String> {
     let Some(ours) = shared.cluster_id() else {
         accept_invitation(shared, hello, url);
-        return Ok(HandshakeDecision::NotJoined);
+        return Ok(Admission::NotJoined);
     };
 
-    // Node IDs mean nothing across clusters, so only a possible former member can be expelled. After
-    // `--force-new-cluster`, such a member has another cluster ID, and is known by its disk.
-    let is_foreign = hello.cluster_id.is_some_and(|theirs| theirs != ours);
-    let has_known_disk = shared.address_book(|book| book.disk_id(hello.from)) == Some(hello.disk);
-    if (!is_foreign || has_known_disk)
-        && let Some(why) = shared.expulsion(hello.from, hello.disk)
-    {
-        if why == ExpulsionReason::LostDisk {
-            shared.directory().set_lost(hello.from, true)?;
-        }
-        return Ok(HandshakeDecision::Expelled(why));
+    let Hello { from, caller, .. } = *hello;
+    let registered_disk = shared.directory().meta().registered_disks.get(&from).copied();
+    let records = shared.address_book(|book| PeerRecords {
+        committed_disk: book.disk_id(from),
+        registered_disk,
+        is_removed: book.is_removed(from),
+    });
+
+    let admission = admission::decide(ours, caller, records);
+    if admission == Admission::Accepted {
+        shared.remember_url(from, url);
+        shared.update_address_book(|book| book.record_hello(from, url, &hello.client));
+    } else if admission == Admission::NotJoined && caller.joining.is_some() {
+        shared.directory().register_disk(from, caller.disk)?;
     }
-
-    if is_foreign {
-        halt_if_founded_again(shared, hello);
-        return Ok(HandshakeDecision::Foreign);
-    }
-    if hello.cluster_id.is_none() {
-        if hello.joining == Some(ours) {
-            shared.register_disk(hello.from, hello.disk)?;
-        }
-        return Ok(HandshakeDecision::NotJoined);
-    }
-
-    // The peer may only have been started on the wrong directory, such as an unmounted volume.
-    shared.directory().set_lost(hello.from, false)?;
-
-    shared.remember_url(hello.from, url);
-    shared.update_address_book(|book| book.record_hello(hello.from, url, &hello.client));
-    Ok(HandshakeDecision::Accepted)
-}
-
-/// Registers the disk of a peer that is joining the same cluster as this node. Returns false for
-/// any other peer, and if this node knows the peer by another disk.
-///
-/// # Errors
-///
-/// Fails if the disk ID can't be synced.
-fn register_fellow(shared: &SharedState, hello: &Hello) -> Result<bool, String> {
-    let Some(invitation) = shared.invitation.get() else { return Ok(false) };
-    if shared.cluster_id().is_some() || hello.joining != Some(invitation.cluster_id) {
-        return Ok(false);
-    }
-
-    shared.register_disk(hello.from, hello.disk)?;
-    Ok(shared.address_book(|book| !book.has_lost_disk(hello.from, hello.disk)))
+    Ok(admission)
 }
 
 /// Picks the cluster that a joining node will join, which is that of the first member to connect.
 fn accept_invitation(shared: &SharedState, hello: &Hello, url: &Url) {
-    let Some(cluster_id) = hello.cluster_id else { return };
+    let Some(cluster_id) = hello.caller.cluster_id else { return };
     if !shared.settings.is_joining {
         return;
     }
@@ -371,28 +306,15 @@ fn accept_invitation(shared: &SharedState, hello: &Hello, url: &Url) {
     }
 }
 
-/// Halts a node that has founded a cluster on its own, if a member of another cluster knows it by a
-/// different disk.
-///
-/// A cluster that has grown from one node may never have changed that node's flags. If it loses its
-/// disk, it has nobody to ask, and only learns of the loss when a member connects.
-fn halt_if_founded_again(shared: &SharedState, hello: &Hello) {
-    let is_alone = shared.address_book(|book| book.ids().len() == 1);
-    if is_alone && hello.expected_disk.is_some_and(|disk| disk != shared.disk) {
-        shared.post(DriverEvent::Expelled { by: hello.from, why: ExpulsionReason::LostDisk });
-    }
-}
-
 /// Describes a cluster ID mismatch with `peer`, and how to resolve it.
 fn foreign(shared: &SharedState, peer: NodeId, theirs: Option<ClusterId>) -> String {
     let ours = ClusterId::to_bits(shared.cluster_id());
     let theirs = ClusterId::to_bits(theirs);
     format!(
         "cluster id mismatch: node {peer} belongs to cluster {theirs:016x}, but this node \
-             belongs to {ours:016x}. The data directories did not found a cluster \
-             together. Find the node whose directory is left over from another \
-             cluster, and start it on an empty directory. If that node was ever a member of this \
-             cluster, remove it and add it under a new id"
+         belongs to {ours:016x}. Stop the node whose data directory is left over from another \
+         cluster. If it should be a member of this one, move that directory away, and add the node \
+         under a new id"
     )
 }
 

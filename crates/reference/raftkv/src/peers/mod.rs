@@ -9,6 +9,7 @@
 //! non-Byzantine failures (*Raft §2*).
 
 pub(crate) mod accept;
+pub(crate) mod admission;
 pub(crate) mod dial;
 mod handshake;
 

@@ -20,7 +20,7 @@ fn single_node_directory_is_rejected_by_a_new_cluster() {
     run_first_node_alone(&cluster);
     cluster.nodes.iter_mut().for_each(Node::start);
     assert_eq!(cluster.node_mut(1).wait().code(), Some(1));
-    assert!(cluster.node(1).log().contains("with an empty data directory to join them"));
+    assert!(cluster.node(1).log().contains("bootstrap another data directory to join them"));
     assert_eq!(cluster.node(3).get("/old").status, 503);
 
     // The remedy in the error message works.

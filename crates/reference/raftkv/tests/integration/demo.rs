@@ -3,6 +3,7 @@
 use std::fs;
 use std::process::{Child, Command, Stdio};
 
+use crate::readme::{self, Shell};
 use crate::support::{RAFTKV_BIN, TempDir, curl, eventually, kill_command};
 
 const CLUSTER: &str = "http://127.0.0.1:12379,http://127.0.0.1:22379,http://127.0.0.1:32379";
@@ -77,6 +78,24 @@ fn three_nodes_run_until_the_demo_ends() {
 
     // The nodes exit even if the demo is killed.
     drop(running);
+    wait_for_exits();
+
+    // The README's two demos work as written, each with its first command in another terminal.
+    for heading in ["Try it", "Replicate your own state machine"] {
+        let commands = readme::commands(heading);
+        let demo = commands[0].0.replace("cargo run --example counters --", "counters");
+        let mut shell = Shell::with_fixed_ports();
+        shell.check(&format!("{demo} &"), "");
+        shell.check("curl -s http://127.0.0.1:12380/health", "ok");
+        for (command, expected) in &commands[1..] {
+            shell.check(command, expected);
+        }
+        drop(shell);
+        wait_for_exits();
+    }
+}
+
+fn wait_for_exits() {
     for id in 1..=3 {
         eventually("the node exits", || curl(&[&url(id, "/my-key")]).status == 0);
     }

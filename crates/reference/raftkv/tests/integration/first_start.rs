@@ -1,6 +1,8 @@
 //! Tests that an empty data directory never takes the place of a lost one.
 
 use std::fs;
+use std::os::unix::fs::PermissionsExt;
+use std::process::Command;
 
 use crate::support::{Cluster, Node, eventually, free_port};
 
@@ -9,6 +11,36 @@ fn wait_for_refusal(node: &Node, text: &str) {
     eventually(text, || node.get("/health").text().contains(text));
     let refused = node.put("/k", "refused");
     assert_eq!((refused.status, refused.header("raftkv-outcome")), (503, Some("failed")));
+}
+
+#[test]
+fn empty_directory_is_refused_with_the_command_that_initializes_it() {
+    let mut cluster = Cluster::new(1, "http", &["--allow-host", "needs quotes"]);
+    let node = cluster.node_mut(1);
+    fs::create_dir(&node.directory).unwrap();
+    let compat = ["--compat=raftexample", "--require-bootstrap"];
+    for flags in [&["--force-new-cluster"][..], &["--join"], &compat, &[]] {
+        node.start_with(flags);
+        assert_eq!(node.wait().code(), Some(2), "{flags:?}");
+    }
+
+    let log = node.log();
+    assert!(log.contains("raftkv conf del 1"), "{log}");
+    let command = log.lines().rfind(|line| line.ends_with(" --bootstrap")).unwrap();
+    let bootstrap = || Command::new("sh").args(["-c", command]).output().unwrap().status.code();
+    assert_eq!([bootstrap(), bootstrap()], [Some(0), Some(2)]);
+    assert_eq!(fs::metadata(&node.directory).unwrap().permissions().mode() & 0o777, 0o700);
+    node.start_with(&["--require-bootstrap"]);
+    node.wait_for_leader();
+}
+
+#[test]
+fn imitation_of_raftexample_needs_no_bootstrap() {
+    let mut cluster = Cluster::new(1, "http", &["--compat=raftexample"]);
+    let node = cluster.node_mut(1);
+    fs::create_dir(&node.directory).unwrap();
+    node.start();
+    node.wait_for_leader();
 }
 
 #[test]
@@ -80,50 +112,40 @@ fn add_voter(cluster: &mut Cluster, running: &[u64]) {
 }
 
 #[test]
-fn two_added_members_start_after_a_founder_is_lost() {
-    let mut cluster = Cluster::started(3, &[]);
-    eventually("the write succeeds", || cluster.node(1).put("/k", "v").status == 204);
-    add_voter(&mut cluster, &[1, 2, 3]);
-    add_voter(&mut cluster, &[1, 2, 3]);
-
-    // Each new member now has only two of the other four voters, unless they count each other.
-    cluster.node_mut(1).wipe();
-    cluster.nodes[3..].iter_mut().for_each(Node::start);
-    for node in &cluster.nodes[1..] {
-        eventually("the node serves", || node.get("/k").text() == "v");
-    }
-}
-
-#[test]
-fn third_voter_starts_once_one_of_the_two_is_known_to_be_lost() {
+fn third_voter_waits_for_both_others_even_if_one_seems_lost() {
     let mut cluster = Cluster::started(2, &[]);
     eventually("the write succeeds", || cluster.node(1).put("/k", "v").status == 204);
     add_voter(&mut cluster, &[1, 2]);
 
-    // Node 2 is started on the wrong directory once. That is forgotten when it returns on its own.
+    // Node 2 is bootstrapped and started on the wrong directory once.
     let original = cluster.dir.path().join("original");
     cluster.node_mut(2).kill();
     fs::rename(&cluster.node(2).directory, &original).unwrap();
     cluster.node_mut(2).start();
     assert_eq!(cluster.node_mut(2).wait().code(), Some(1));
+
+    cluster.node_mut(3).start();
+    wait_for_refusal(cluster.node(3), "waiting for {n2}");
+    wait_for_refusal(cluster.node(3), "--force-new-cluster");
+
     cluster.node_mut(2).wipe();
     fs::rename(&original, &cluster.node(2).directory).unwrap();
     cluster.node_mut(2).start();
-    eventually("node 2 is back", || cluster.node(2).put("/k", "v").status == 204);
-
-    // A silent node 2 could be serving together with another disk of node 3.
-    cluster.node_mut(2).wipe();
-    cluster.node_mut(3).start();
-    wait_for_refusal(cluster.node(3), "waiting for {n2}");
-    cluster.node_mut(3).kill();
-
-    // Node 2 shows its empty disk only once, so node 1 must remember it across a restart.
-    cluster.node_mut(2).start();
-    assert_eq!(cluster.node_mut(2).wait().code(), Some(1));
-    cluster.node_mut(1).kill();
-    cluster.node_mut(1).start();
-    cluster.node_mut(3).start();
     eventually("node 3 serves", || cluster.node(3).get("/k").text() == "v");
+}
+
+#[test]
+fn member_that_names_only_itself_reaches_a_founder_that_missed_its_addition() {
+    let mut cluster = Cluster::started(3, &[]);
+    cluster.node_mut(3).kill();
+    let address = format!("http://127.0.0.1:{}", free_port());
+    let add = || cluster.node(1).post("/v1/members/9?learner", &address).status;
+    eventually("node 9 is added", || add() == 204);
+
+    let mut added = Node::new(&cluster.dir, 9, &format!("9={address}"), &["--join"]);
+    added.start();
+    let third = cluster.addresses.split(',').nth(2).unwrap();
+    eventually("node 9 knows node 3", || added.get("/v1/members").text().contains(third));
 }
 
 /// Returns a cluster that node 1 has founded alone, with a second member and one key.
@@ -154,12 +176,17 @@ fn only_founder_asks_the_other_nodes_in_its_flags() {
 }
 
 #[test]
-fn only_founder_halts_once_a_member_connects() {
+fn member_of_an_earlier_cluster_cannot_stop_a_sole_founder() {
     let (mut cluster, _second, _) = grown_cluster();
-    cluster.node_mut(1).wipe();
-    cluster.node_mut(1).start();
-    assert_eq!(cluster.node_mut(1).wait().code(), Some(1));
-    assert!(cluster.node(1).log().contains("has lost its vote and log"));
+    let first = cluster.node_mut(1);
+    first.wipe();
+    first.start();
+    eventually("node 2 is rejected", || first.log().contains("cluster id mismatch"));
+    eventually("node 1 serves", || first.put("/new", "v").status == 204);
+
+    first.kill();
+    first.start();
+    eventually("node 1 still has its data", || first.get("/new").text() == "v");
 }
 
 #[test]

@@ -110,6 +110,31 @@ fn id_or_address_of_a_member_cannot_be_added_again() {
 }
 
 #[test]
+fn id_of_a_former_member_needs_force() {
+    let mut cluster = Cluster::started(1, &[]);
+    let node = cluster.node_mut(1);
+    let address = format!("http://127.0.0.1:{}", free_port());
+    for id in [2, 3] {
+        assert_eq!(node.post(&format!("/v1/members/{id}?learner"), &address).status, 204);
+        assert_eq!(node.delete(&format!("/v1/members/{id}")).status, 204);
+    }
+
+    // After a restart, only the store knows of them.
+    node.kill();
+    node.start();
+    node.wait_for_leader();
+    for path in ["/v1/members/2", "/v1/members/2?learner"] {
+        let refused = node.post(path, &address);
+        assert_eq!(refused.status, 409);
+        assert!(refused.text().contains("the free id 4"), "{}", refused.text());
+    }
+
+    // Once it is a member again, its promotion needs no force.
+    assert_eq!(node.post("/v1/members/2?learner&force", &address).status, 204);
+    assert_eq!(node.post("/v1/members/2", &address).status, 204);
+}
+
+#[test]
 fn harmless_change_is_not_refused_just_after_a_start() {
     let mut cluster = Cluster::started(3, &[]);
     cluster.nodes.iter_mut().for_each(Node::kill);
@@ -273,8 +298,11 @@ fn invalid_arguments_exit_with_code_2() {
     std::fs::set_permissions(&open, Permissions::from_mode(0o644)).unwrap();
     let directory = dir.path().join("node");
     let directory = directory.to_str().unwrap();
-    let bad: [(&[&str], &str); 7] = [
-        (&["--id", "2"], "out of range"),
+    assert!(raftkv(&["--data-dir", directory, "--bootstrap"]).status.success());
+    let gap = ["--id", "1", "--cluster", "1=http://127.0.0.1:1,3=http://127.0.0.1:2"];
+    let bad: [(&[&str], &str); 8] = [
+        (&[&gap[..], &["--data-dir", directory]].concat(), "need the ids 1, 2, 3"),
+        (&["--id", "2"], "--id 2 is not in --cluster"),
         (&["--cluster", "http://10.1.2.3:80"], "pass --token-file, --tls-cert or --insecure-peers"),
         (&["--host", "0.0.0.0"], "not a loopback address"),
         (&["--token-file", &short], "at least 16 are required"),

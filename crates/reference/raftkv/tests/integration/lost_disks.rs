@@ -1,7 +1,6 @@
 //! Tests of recovery from lost disks, including `--force-new-cluster`.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 use crate::support::{Cluster, Node, eventually, free_port};
@@ -37,7 +36,7 @@ fn wiped_member_is_rejected() {
     });
     let address = cluster.addresses.split(',').nth(1).unwrap();
     eventually("node 2 is removed", || matches!(cluster.node(1).delete("/2").status, 204 | 409));
-    eventually("node 2 is added again", || cluster.node(1).post("/2", address).status == 204);
+    eventually("node 2 is added again", || cluster.node(1).post("/2?force", address).status == 204);
     cluster.node_mut(2).wipe();
     eventually("the reused id is rejected", || {
         let _ = fs::remove_dir_all(&cluster.node(2).directory);
@@ -95,24 +94,6 @@ fn forced_cluster_rejects_old_members_and_accepts_new_ones() {
     eventually("the new member catches up", || fourth.get("/k").text() == "v");
 }
 
-#[test]
-fn require_bootstrap_needs_exactly_one_bootstrap() {
-    let mut cluster = Cluster::new(1, "http", &["--require-bootstrap"]);
-    let exit = |node: &mut Node, flags: &[&str]| {
-        node.start_with(flags);
-        node.wait().code().unwrap()
-    };
-    let node = cluster.node_mut(1);
-    fs::create_dir(&node.directory).unwrap();
-    let starts: [&[&str]; 4] = [&[], &["--force-new-cluster"], &["--bootstrap"], &["--bootstrap"]];
-    assert_eq!(starts.map(|flags| exit(node, flags)), [2, 2, 0, 2]);
-    assert_eq!(fs::metadata(&node.directory).unwrap().permissions().mode() & 0o777, 0o700);
-    node.start();
-    node.wait_for_leader();
-    cluster.node_mut(1).wipe();
-    assert_eq!(exit(cluster.node_mut(1), &[]), 2);
-}
-
 /// The old and new clusters have the same flags. Only the IDs of their data directories tell them
 /// apart.
 #[test]
@@ -138,7 +119,7 @@ fn directory_of_an_earlier_cluster_cannot_expel_healthy_members() {
 }
 
 #[test]
-fn wiped_members_stay_down_after_the_witness_is_gone() {
+fn wiped_members_keep_waiting_after_the_witness_is_gone() {
     let mut cluster = cluster_with_data();
     for id in [1, 2] {
         cluster.node_mut(id).wipe();
@@ -148,10 +129,14 @@ fn wiped_members_stay_down_after_the_witness_is_gone() {
     cluster.node_mut(3).kill();
     // Together the two would be a quorum, and would serve an empty store.
     cluster.nodes[..2].iter_mut().for_each(Node::start);
-    for node in &mut cluster.nodes[..2] {
-        assert_eq!(node.wait().code(), Some(2));
-        assert!(node.log().contains("has lost its original data"));
+    for node in &cluster.nodes[..2] {
+        eventually("the node waits", || node.get("/k").text().contains("waiting for {n3}"));
     }
+
+    // The operator starts over. Being rejected by node 3 has not disabled the new directories.
+    cluster.node_mut(3).wipe();
+    cluster.node_mut(3).start();
+    eventually("a new cluster serves", || cluster.node(1).get("/k").status == 404);
 }
 
 /// The copy has the right disk ID, so the loss shows only in the leader's heartbeats.
@@ -235,7 +220,7 @@ fn forced_cluster_is_separate_from_its_former_members() {
         cluster.node(2).put("/k", "old").status == 204
     });
     let address = cluster.addresses.split(',').nth(1).unwrap();
-    assert_eq!(cluster.node(1).post("/v1/members/2?learner", address).status, 204);
+    assert_eq!(cluster.node(1).post("/v1/members/2?learner&force", address).status, 204);
     eventually("node 2 is rejected", || cluster.node(1).log().contains("cluster id mismatch"));
     assert_eq!(cluster.node(1).get("/k").text(), "v");
 }

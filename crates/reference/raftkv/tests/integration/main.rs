@@ -17,6 +17,7 @@ mod lost_disks;
 mod moves;
 mod operations;
 mod peers;
+mod readme;
 mod sizes;
 mod support;
 mod tutorial;

@@ -58,7 +58,7 @@ fn deploy_files_use_only_existing_flags() {
     ] {
         let words = file.split_once(start).unwrap().1.split([' ', '"']);
         let flags: Vec<&str> = words.filter(|word| word.starts_with("--")).collect();
-        assert!(flags.contains(&"--require-bootstrap"), "{flags:?}");
+        assert!(flags.contains(&"--data-dir") && !flags.contains(&"--bootstrap"), "{flags:?}");
         for flag in flags {
             assert!(help.split_whitespace().any(|word| word == flag), "{flag}");
         }

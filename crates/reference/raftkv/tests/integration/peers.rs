@@ -1,6 +1,6 @@
 //! Tests of peer authentication with a shared token or mutual TLS.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use rcgen::{BasicConstraints, CertificateParams, CertifiedIssuer, IsCa, KeyPair};
 
@@ -74,22 +74,33 @@ impl Authority {
         Authority { issuer, name }
     }
 
+    /// Returns the authority's own certificate.
+    pub(crate) fn pem(&self) -> String {
+        self.issuer.pem()
+    }
+
+    /// Returns a certificate for `host` that expires at the start of a year, and its key.
+    pub(crate) fn issue(&self, host: &str, expiry_year: i32) -> (String, String) {
+        let key = KeyPair::generate().unwrap();
+        let mut params = CertificateParams::new([host.to_owned()]).unwrap();
+        params.not_after = rcgen::date_time_ymd(expiry_year, 1, 1);
+        (params.signed_by(&key, &self.issuer).unwrap().pem(), key.serialize_pem())
+    }
+
     /// Issues a certificate for `host`, and returns the TLS flags for a node that presents it and
     /// trusts `trusted`.
     pub(crate) fn arguments(&self, dir: &TempDir, host: &str, trusted: &Authority) -> [String; 6] {
-        let key = KeyPair::generate().unwrap();
-        let params = CertificateParams::new([host.to_owned()]).unwrap();
-        let certificate = params.signed_by(&key, &self.issuer).unwrap();
+        let (certificate, key) = self.issue(host, 4000);
         let file = |kind: &str, content: String| {
             dir.file(&format!("{}-{host}-{}-{kind}", self.name, trusted.name), content)
         };
         [
             "--tls-cert".to_owned(),
-            file("cert", certificate.pem()),
+            file("cert", certificate),
             "--tls-key".to_owned(),
-            file("key", key.serialize_pem()),
+            file("key", key),
             "--tls-ca".to_owned(),
-            file("ca", trusted.issuer.pem()),
+            file("ca", trusted.pem()),
         ]
     }
 }
@@ -106,6 +117,38 @@ fn peers_need_a_certificate_from_the_same_ca() {
     let wrong = wrong.each_ref().map(String::as_str);
     let mut cluster = Cluster::new(3, "https", &[]);
     assert_third_node_needs_credentials(&mut cluster, &[&wrong], &right);
+}
+
+#[test]
+fn expiry_is_announced_and_sighup_stops_no_node() {
+    let dir = TempDir::new();
+    let authority = Authority::new("ours");
+    let ca = dir.file("ca", authority.pem());
+    let (certificate, key) = authority.issue("127.0.0.1", 2020);
+    let expired = dir.file("expired", certificate);
+    let expired_key = dir.file("expired-key", key);
+
+    let mut params = CertificateParams::default();
+    let now = SystemTime::now().duration_since(UNIX_EPOCH).unwrap();
+    params.not_after = rcgen::date_time_ymd(1970, 1, 1) + now + Duration::from_hours(20 * 24);
+    let key = KeyPair::generate().unwrap();
+    let soon = dir.file("soon", params.self_signed(&key).unwrap().pem());
+    let soon_key = dir.file("soon-key", key.serialize_pem());
+
+    let for_peers = ["--tls-cert", &expired, "--tls-key", &expired_key, "--tls-ca", &ca];
+    let for_clients = ["--client-tls-cert", &soon, "--client-tls-key", &soon_key];
+    let mut cluster = Cluster::new(1, "https", &[&for_peers[..], &for_clients].concat());
+    let node = cluster.node_mut(1);
+    node.start();
+    for warning in [format!("{expired} expired at 2020-01-01"), format!("{soon} expires at")] {
+        eventually(&warning, || node.log().contains(&warning));
+    }
+
+    eventually("the node leads", || node.log().contains("role: leader"));
+    node.signal("-HUP");
+    eventually("the signal is ignored", || node.log().contains("ignored SIGHUP"));
+    assert!(node.terminate().success());
+    assert_eq!(node.count_in_log("a certificate in"), 2);
 }
 
 #[test]

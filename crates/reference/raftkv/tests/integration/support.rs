@@ -81,7 +81,18 @@ impl Node {
         Node { port, directory, program: RAFTKV_BIN.into(), log, arguments: all, process: None }
     }
 
+    /// Runs `--bootstrap` if the data directory doesn't exist, even if that is because it was wiped.
+    fn bootstrap_if_missing(&self) {
+        if !self.directory.exists() && !self.arguments.iter().any(|flag| flag == "--bootstrap") {
+            let mut command = Command::new(&self.program);
+            let output = command.args(&self.arguments).arg("--bootstrap").output().unwrap();
+            assert!(output.status.success(), "{output:?}");
+        }
+    }
+
+    /// Starts the node, after bootstrapping it if it has no data directory.
     pub(crate) fn start(&mut self) {
+        self.bootstrap_if_missing();
         let log = fs::File::options().create(true).append(true).open(&self.log).unwrap();
         let mut command = Command::new(&self.program);
         command.args(&self.arguments).stdin(Stdio::piped()).stderr(log);
@@ -99,6 +110,7 @@ impl Node {
     /// Starts the node with the given arguments to `ulimit`. A file size limit, such as `-f 64`,
     /// imitates a full disk.
     pub(crate) fn start_limited(&mut self, limit: &str) {
+        self.bootstrap_if_missing();
         let log = fs::File::options().create(true).append(true).open(&self.log).unwrap();
         let script = format!("trap '' XFSZ; ulimit {limit}; exec \"$@\"");
         let mut command = Command::new("sh");
@@ -126,10 +138,15 @@ impl Node {
         self.wait()
     }
 
+    /// Sends a signal, such as `-HUP`.
+    pub(crate) fn signal(&self, signal: &str) {
+        let id = self.process.as_ref().unwrap().id().to_string();
+        assert!(kill_command().args([signal, &id]).status().unwrap().success());
+    }
+
     /// Sends SIGTERM and waits for the node to exit.
     pub(crate) fn terminate(&mut self) -> ExitStatus {
-        let id = self.process.as_ref().unwrap().id().to_string();
-        assert!(kill_command().args(["-TERM", &id]).status().unwrap().success());
+        self.signal("-TERM");
         self.wait()
     }
 

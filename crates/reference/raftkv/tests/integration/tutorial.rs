@@ -92,9 +92,9 @@ fn node_removed_while_down_exits_on_restart() {
     );
     assert_eq!(cluster.node(1).get("/k").text(), "v");
 
-    // A removed node can be added again if it still has its data directory.
+    // A removed node can be added again by force if it still has its data directory.
     let address = cluster.addresses.split(',').nth(2).unwrap().to_owned();
-    assert_eq!(cluster.node(1).post("/3", &address).status, 204);
+    assert_eq!(cluster.node(1).post("/3?force", &address).status, 204);
     cluster.node_mut(3).start();
     cluster.node(3).wait_for_leader();
     assert_eq!(cluster.node(3).put("/k", "w").status, 204);

@@ -6,7 +6,7 @@
 //! every delay, loss and reordering. It also covers every crash, which only forgets reports, or
 //! drops a step before it is synced.
 
-use std::collections::{BTreeSet, HashSet};
+use std::collections::HashSet;
 
 use super::*;
 use crate::cluster_id::ClusterId;
@@ -121,8 +121,7 @@ impl World {
 }
 
 fn blank(disk: u64) -> Report {
-    let lost = BTreeSet::new();
-    Report { disk, cluster_id: None, founders: None, founder_count: 3, membership: None, lost }
+    Report { disk, cluster_id: None, founders: None, founder_count: 3, membership: None }
 }
 
 /// Visits every reachable world, until it finds one for which `is_wanted` returns true.
