@@ -2,7 +2,7 @@
 
 use std::marker::PhantomData;
 use std::rc::Rc;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use squall_system::options::MILLISECOND;
 use squall_system::{
@@ -142,6 +142,9 @@ async fn run<A: Application>(
 /// Builds the openraft configuration from the scenario's settings, and applies the application's
 /// adjustments.
 fn config<A: Application>(settings: &Settings) -> Config {
+    // In 0.9, `Config::default` runs a command-line parser, which costs more than a node's start.
+    static DEFAULT: LazyLock<Config> = LazyLock::new(Config::default);
+
     let Settings { portable, options, .. } = settings;
     let heartbeat_interval = portable.heartbeat_interval().div_ceil(MILLISECOND);
     let election_timeout =
@@ -159,7 +162,7 @@ fn config<A: Application>(settings: &Settings) -> Config {
         max_payload_entries: options.append_entries_max,
         purge_batch_size: options.purge_entries_min,
         install_snapshot_timeout: options.snapshot_timeout.div_ceil(MILLISECOND),
-        ..Config::default()
+        ..DEFAULT.clone()
     };
 
     super::apply_settings(&mut config, settings);
