@@ -55,7 +55,7 @@ pub trait Application: Sized + OptionalSend + OptionalSync + 'static {
     ) -> impl Future<Output = Result<Option<Value>, BoxError>>;
 
     /// Performs a write, usually with `Raft::client_write`, and returns its output and log ID.
-    /// Called only on a node that considers itself the leader.
+    /// Usually called on the leader. Elsewhere, an error sends the client to the leader.
     ///
     /// `op` is an [`Op::Put`], or any other kind of operation that the [`contract`](Self::contract)
     /// declares. All calls to a [`Model`](squall_system::Model) are also passed to this method.
@@ -72,6 +72,24 @@ pub trait Application: Sized + OptionalSend + OptionalSync + 'static {
         raft: &Raft<Self>,
         op: Op,
     ) -> impl Future<Output = Result<(Output, LogId<Self::Types>), BoxError>>;
+
+    /// Answers an [`Op::call`] from your own workload with an [`Output::Value`]. Called on any node,
+    /// and may wait, as a watch does. The default implementation passes the call to
+    /// [`write`](Self::write).
+    ///
+    /// # Errors
+    ///
+    /// Return a [`Refusal`] if the call has definitely failed. On the leader, any other error means
+    /// that the outcome is unknown. Another node can't append an entry, so its error, such as
+    /// `ForwardToLeader`, means that the call has had no effect, and sends the client to the leader.
+    fn call(
+        &self,
+        raft: &Raft<Self>,
+        key: Key,
+        call: Value,
+    ) -> impl Future<Output = Result<Output, BoxError>> {
+        async move { Ok(self.write(raft, Op::call(key, call)).await?.0) }
+    }
 
     /// Returns a hash of the state machine's contents, for example from
     /// [`Digest::of`](squall_system::Digest::of).
@@ -129,7 +147,7 @@ pub trait Application: Sized + OptionalSend + OptionalSync + 'static {
     }
 
     /// Handles [`Request::OpenSession`], or a write that belongs to a client session. Called
-    /// instead of [`write`](Self::write) if the contract declares
+    /// instead of [`write`](Self::write) and [`call`](Self::call) if the contract declares
     /// [`sessions`](squall_system::Capabilities::sessions).
     ///
     /// The log index in the reply must be one higher than openraft's index. For a retried write,
