@@ -26,9 +26,6 @@ pub const MAX_DRIFT_PERCENT: u32 = 60;
 /// The time after which the leader proposes an expiry again.
 const RETRY: Duration = Duration::from_millis(200);
 
-/// The key under which the store keeps the [`State`], so that snapshots include it.
-const KEY: &str = "lease";
-
 /// A replicated command that changes the lease.
 #[derive(Clone, Copy, Debug, Serialize, Deserialize)]
 pub enum Request {
@@ -42,8 +39,8 @@ pub enum Request {
 
 impl Request {
     /// Applies the request. Returns the token if the client now holds the lease.
-    pub(crate) fn execute(self, data: &mut Data) -> Option<String> {
-        let old = State::load(data);
+    pub(crate) fn execute(self, state: &mut State) -> Option<String> {
+        let old = *state;
         let new = match self {
             Request::Acquire if !old.is_held => {
                 State { token: old.token + 1, renewals: 0, is_held: true }
@@ -56,37 +53,18 @@ impl Request {
             _ => return None,
         };
 
-        new.store(data);
+        *state = new;
         new.is_held.then(|| new.token.to_string())
     }
 }
 
 /// The replicated state of the lease. It never returns to an earlier value.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Hash, Serialize, Deserialize)]
 pub struct State {
     /// The token of the latest grant.
     token: u64,
     renewals: u64,
     is_held: bool,
-}
-
-impl State {
-    fn load(data: &Data) -> State {
-        data.get(KEY).and_then(|text| State::parse(text)).unwrap_or_default()
-    }
-
-    fn parse(text: &str) -> Option<State> {
-        let mut words = text.split(' ');
-        let token = words.next()?.parse().ok()?;
-        let renewals = words.next()?.parse().ok()?;
-        let is_held = words.next()?.parse().ok()?;
-        Some(State { token, renewals, is_held })
-    }
-
-    fn store(self, data: &mut Data) {
-        let State { token, renewals, is_held } = self;
-        data.insert(KEY.to_owned(), format!("{token} {renewals} {is_held}"));
-    }
 }
 
 /// A node's own countdown to the expiry of the lease.
@@ -102,7 +80,7 @@ impl Timer {
     /// Restarts the timer if the lease in `data` has changed, and proposes the expiry once it is due.
     pub(crate) fn poll(&mut self, data: &Data, node: &mut RawNode<Log>) -> Result<(), BoxError> {
         let now = Instant::now();
-        let state = State::load(data);
+        let state = data.lease;
         if state != self.state {
             self.state = state;
             self.deadline = state.is_held.then(|| now + TTL * (100 + MAX_DRIFT_PERCENT) / 100);
@@ -116,5 +94,21 @@ impl Timer {
             self.deadline = Some(now + RETRY);
         }
         Ok(())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn writes_to_the_store_do_not_free_the_lease() {
+        let mut data = Data::default();
+        let acquire = Command::Lease(Request::Acquire);
+        assert_eq!(acquire.clone().execute(&mut data).as_deref(), Some("1"));
+
+        Command::Put { key: "lease".into(), value: "free".into() }.execute(&mut data);
+        Command::Delete { key: "lease".into() }.execute(&mut data);
+        assert_eq!(acquire.execute(&mut data), None);
     }
 }

@@ -17,8 +17,12 @@ pub use storage::{Backend, FileBackend, Log};
 /// A boxed error of any type that can be sent between threads.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
-/// The contents of the state machine: a map from keys to values.
-pub type Data = BTreeMap<String, String>;
+/// The contents of the state machine. A snapshot includes every field.
+#[derive(Default, Hash, Serialize, Deserialize)]
+pub struct Data {
+    pub values: BTreeMap<String, String>,
+    lease: lease::State,
+}
 
 /// A replicated command that modifies the key-value store.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -33,10 +37,10 @@ impl Command {
     /// Applies the command, and returns its result, if it has one.
     fn execute(self, data: &mut Data) -> Option<String> {
         match self {
-            Command::Put { key, value } => drop(data.insert(key, value)),
-            Command::Append { key, value } => data.entry(key).or_default().push_str(&value),
-            Command::Delete { key } => drop(data.remove(&key)),
-            Command::Lease(request) => return request.execute(data),
+            Command::Put { key, value } => drop(data.values.insert(key, value)),
+            Command::Append { key, value } => data.values.entry(key).or_default().push_str(&value),
+            Command::Delete { key } => drop(data.values.remove(&key)),
+            Command::Lease(request) => return request.execute(&mut data.lease),
         }
         None
     }

@@ -121,7 +121,7 @@ impl<B: Backend> Server<B> {
 
         let applied = log.snapshot.get_metadata().index;
         let data =
-            if applied > 0 { postcard::from_bytes(&log.snapshot.data)? } else { Data::new() };
+            if applied > 0 { postcard::from_bytes(&log.snapshot.data)? } else { Data::default() };
         config.raft.applied = applied;
         let node = RawNode::new(&config.raft, log, &config.logger)?;
 
@@ -385,7 +385,8 @@ impl<B: Backend> Server<B> {
             && read.get().1.is_some_and(|confirmed| confirmed <= index)
         {
             let (key, _, responder) = read.remove();
-            let _ = responder.send(Ok(Outcome { index, value: self.data.get(&key).cloned() }));
+            let value = self.data.values.get(&key).cloned();
+            let _ = responder.send(Ok(Outcome { index, value }));
         }
 
         if let Some((_, responder)) = self.transfer.take_if(|(to, _)| *to == raft.leader_id) {
