@@ -23,6 +23,8 @@ DESCRIPTION = {
     "version": "1.0",
     "links": "datagrams",
     "restart": "durable",
+    # Fail the run if a node that has recovered leaves a request unanswered.
+    "capabilities": ["always-replies"],
     "honors": ["election_timeout"],
     "fixed": {"pre_vote": False, "check_quorum": False},
     # Hold the node to every rule of the specification.

@@ -11,7 +11,7 @@ use std::collections::BTreeMap;
 
 use serde::{Deserialize, Serialize};
 
-pub use server::{Call, Config, Environment, Error, Event, Outcome, Server};
+pub use server::{Call, Config, Environment, Error, Event, Outcome, Server, submit};
 pub use storage::{Backend, FileBackend, Log};
 
 /// A boxed error of any type that can be sent between threads.

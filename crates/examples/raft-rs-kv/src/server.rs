@@ -17,6 +17,10 @@ use crate::{BoxError, Command, Data};
 /// The maximum number of inputs that are handled before their results are persisted together.
 const MAX_BATCH: usize = 64;
 
+/// The time after which a call is given up. raft-rs drops some reads silently, and a leader that is
+/// cut off may never learn the fate of its proposals.
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
+
 /// The configuration of a node.
 #[derive(Clone)]
 pub struct Config {
@@ -33,8 +37,7 @@ pub struct Config {
 pub enum Event {
     /// A message from another node.
     Message(Message),
-    /// A client request and the channel for its response. If the node drops the channel, the
-    /// outcome is unknown.
+    /// A client request and the channel for its response. Use [`submit`] to send it.
     Call(Call, oneshot::Sender<Result<Outcome, Error>>),
 }
 
@@ -54,12 +57,25 @@ pub struct Outcome {
     pub value: Option<String>,
 }
 
-/// The reason why a call had no effect.
+/// The reason why a call has no result. Unless it is `Unknown`, the call had no effect.
 pub enum Error {
     /// The node is not the leader. Contains the leader's ID, or 0 if it is unknown.
     NotLeader(u64),
     /// The leader cannot accept the call at the moment, or the membership change is invalid.
     Rejected,
+    /// The call has timed out, or the node has abandoned it. It may still take effect.
+    Unknown,
+}
+
+/// Passes a call to the event loop that reads `inputs`, and waits a limited time for its result.
+pub async fn submit(inputs: &mpsc::UnboundedSender<Event>, call: Call) -> Result<Outcome, Error> {
+    let (responder, result) = oneshot::channel();
+    let _ = inputs.send(Event::Call(call, responder));
+
+    match tokio::time::timeout(CALL_TIMEOUT, result).await {
+        Ok(Ok(result)) => result,
+        Ok(Err(_)) | Err(_) => Err(Error::Unknown),
+    }
 }
 
 /// The transport that connects a node to its peers. All methods except `send` are optional hooks
@@ -123,6 +139,10 @@ impl<B: Backend> Server<B> {
         let data =
             if applied > 0 { postcard::from_bytes(&log.snapshot.data)? } else { Data::default() };
         config.raft.applied = applied;
+        // The default of 0 allows only one entry per message, so a follower might never catch up.
+        if config.raft.max_size_per_msg == 0 {
+            config.raft.max_size_per_msg = 1 << 20;
+        }
         let node = RawNode::new(&config.raft, log, &config.logger)?;
 
         // A late confirmation of a read from before a restart must not match a new read.

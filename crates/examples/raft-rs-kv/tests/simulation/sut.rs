@@ -13,7 +13,7 @@ use raft::{RawNode, Ready};
 use squall::raft_rs::{self, Observer, RaftMessage};
 use squall::system::*;
 use squall::tokio::{Application, Node, TokioNode};
-use tokio::sync::{mpsc, oneshot};
+use tokio::sync::mpsc;
 
 pub fn sut<B: Backend + 'static>() -> squall::Sut {
     squall::Sut::new::<TokioNode<Kv<B>>>("raft-rs-kv", env!("CARGO_PKG_VERSION"), |run| run.node)
@@ -34,6 +34,7 @@ impl<B: Backend + 'static> Application for Kv<B> {
         supports.membership = true;
         supports.learners = true;
         supports.transfer = true;
+        supports.always_replies = true;
         contract.values = ValueAlphabet::Text;
         contract.storage_methods =
             &["open", "append", "checkpoint", "execute", "take_snapshot", "install_snapshot"];
@@ -86,8 +87,7 @@ fn open<B: Backend>(settings: &PortableSettings, node: &Node) -> Result<Server<B
     };
 
     let PortableSettings { tick, snapshot_every, catch_up_entries, .. } = *settings;
-    // The default allows only one entry per message.
-    let raft = raft::Config { max_size_per_msg: 1 << 20, ..raft_rs::config(node.id(), settings) };
+    let raft = raft_rs::config(node.id(), settings);
     let logger = raft_rs::logger();
     let tick = Duration::from_nanos(tick);
     Server::new(Config { raft, logger, tick, snapshot_every, catch_up_entries }, backend, log)
@@ -95,11 +95,8 @@ fn open<B: Backend>(settings: &PortableSettings, node: &Node) -> Result<Server<B
 
 async fn serve(inputs: mpsc::UnboundedSender<Event>, id: RequestId, request: Request) {
     let node = Node::current();
-    let (responder, result) = oneshot::channel();
-    let _ = inputs.send(Event::Call(call(&request), responder));
-
-    let reply = match tokio::time::timeout(Duration::from_secs(2), result).await {
-        Ok(Ok(Ok(Outcome { index, value }))) => {
+    let reply = match submit(&inputs, call(&request)).await {
+        Ok(Outcome { index, value }) => {
             let (response, path) = match request {
                 Request::Op { op: Op::Get { .. }, .. } => {
                     node.emit(RaftEvent::Read { request: id, path: ReadPath::ReadIndex, index });
@@ -113,9 +110,9 @@ async fn serve(inputs: mpsc::UnboundedSender<Event>, id: RequestId, request: Req
             };
             Reply::Ok { response, index, path }
         }
-        Ok(Ok(Err(Error::NotLeader(hint)))) => Reply::Failed(Refusal::NotLeader { hint }),
-        Ok(Ok(Err(Error::Rejected))) => Reply::Failed(Refusal::Dropped),
-        Ok(Err(_)) | Err(_) => Reply::Unknown("the node did not respond"),
+        Err(Error::NotLeader(hint)) => Reply::Failed(Refusal::NotLeader { hint }),
+        Err(Error::Rejected) => Reply::Failed(Refusal::Dropped),
+        Err(Error::Unknown) => Reply::Unknown("the node did not respond"),
     };
     node.reply(id, reply);
 }
