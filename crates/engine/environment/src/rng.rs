@@ -26,8 +26,8 @@
 //! key as the nonce, and the position as the counter. Creating a stream and seeking in it take
 //! constant time.
 
-use rand::{Rng, SeedableRng};
 use rand_chacha::ChaCha8Rng;
+use rand_chacha::rand_core::{Rng, SeedableRng};
 pub(crate) use squall_system::options::delay::{scale_to_bound, scale_to_range};
 use squall_system::{ClientId, Digest, Nanos, NodeId, Random};
 
