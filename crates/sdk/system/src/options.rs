@@ -10,6 +10,9 @@ pub mod delay;
 pub use crate::id::Nanos;
 pub use delay::Delay;
 
+/// The key of the option that turns off all of a system's workarounds for bugs in its Raft library.
+pub const WORKAROUNDS_KEY: &str = "workarounds";
+
 /// A probability in parts per million.
 pub type Ppm = u32;
 

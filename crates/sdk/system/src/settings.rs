@@ -42,7 +42,9 @@
 
 use std::collections::BTreeMap;
 
-use crate::options::{MAX_INT_OPTION, MILLISECOND, OptionKind, OptionValue, Options};
+use crate::options::{
+    MAX_INT_OPTION, MILLISECOND, OptionKind, OptionValue, Options, WORKAROUNDS_KEY,
+};
 use crate::{Nanos, ReadMode};
 
 crate::options! {
@@ -478,7 +480,12 @@ impl SettingsSupport {
         }
 
         for (key, value) in settings.options.iter() {
-            if self.option(key).is_none_or(|option| !option.kind.is_valid_value(value)) {
+            let is_supported = match self.option(key) {
+                Some(option) => option.kind.is_valid_value(value),
+                // A system that has no workarounds already runs without them.
+                None => key == WORKAROUNDS_KEY && value == OptionValue::Flag(false),
+            };
+            if !is_supported {
                 keys.push(format!("node.{key}"));
             }
         }

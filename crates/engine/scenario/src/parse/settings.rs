@@ -5,7 +5,7 @@
 //! the portable settings, and accepts any other key with a boolean, integer or duration value. Once
 //! the system is known, [`check_settings`] validates those other keys.
 
-use squall_system::options::OptionValue as Plain;
+use squall_system::options::{OptionValue as Plain, WORKAROUNDS_KEY};
 use squall_system::{ConfigOverrides, Contract, OptionValues, PortableSettings, ReadMode, Support};
 
 use super::case::MAX_CASE_BYTES;
@@ -152,9 +152,15 @@ impl SettingsCheck<'_> {
             return;
         }
 
+        // Every system can run without workarounds, even if it doesn't declare the option.
+        let path = format!("node.{key}");
+        let is_honored = matches!(table, SettingsTable::Node) && !self.unsupported.contains(&path);
+        if key == WORKAROUNDS_KEY && is_honored {
+            return;
+        }
+
         let mut known = PortableSettings::keys();
         if known.contains(&key) {
-            let path = format!("node.{key}");
             match support.support_for(key) {
                 Support::Honored => {}
                 Support::Fixed(_) if !self.unsupported.contains(&path) => {}

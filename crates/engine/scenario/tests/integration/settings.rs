@@ -107,6 +107,11 @@ fn unsupported_settings_in_a_file_are_accepted() {
 }
 
 #[test]
+fn workarounds_can_be_turned_off_in_a_system_that_has_none() {
+    assert_eq!(check("", &[("node.workarounds", "false")]), []);
+}
+
+#[test]
 fn unsupported_settings_in_a_flag_are_errors() {
     for (flag, code) in [
         (("node.pre-vote", "true"), "S033"),
@@ -114,6 +119,7 @@ fn unsupported_settings_in_a_flag_are_errors() {
         (("workload.read", "local"), "S033"),
         (("profile", "raftexample"), "S033"),
         (("node.segment-bytes", "512"), "S010"),
+        (("node.workarounds", "true"), "S010"),
         (("node", "{ segment-bytes = 512 }"), "S010"),
     ] {
         let diagnostics = check("[node]\nsegment-bytes = 4096", &[flag]);
