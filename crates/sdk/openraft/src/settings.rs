@@ -107,12 +107,18 @@ impl Workarounds {
 
 /// Returns the declarations of the [`LibraryOptions`] and [`Workarounds`] that apply to openraft 0.9
 /// or 0.10.
-pub(crate) fn option_specs(is_v0_9: bool) -> &'static [OptionSpec] {
+pub(crate) fn option_specs(is_v0_9: bool, needs_workarounds: bool) -> &'static [OptionSpec] {
     static V0_9: LazyLock<Vec<OptionSpec>> =
-        LazyLock::new(|| [&LibraryOptions::SPECS[..5], Workarounds::SPECS].concat());
+        LazyLock::new(|| [option_specs(true, false), Workarounds::SPECS].concat());
     static V0_10: LazyLock<Vec<OptionSpec>> =
-        LazyLock::new(|| [&LibraryOptions::SPECS[1..], &Workarounds::SPECS[..2]].concat());
-    if is_v0_9 { &V0_9 } else { &V0_10 }
+        LazyLock::new(|| [option_specs(false, false), &Workarounds::SPECS[..2]].concat());
+
+    match (is_v0_9, needs_workarounds) {
+        (true, true) => &V0_9,
+        (true, false) => &LibraryOptions::SPECS[..5],
+        (false, true) => &V0_10,
+        (false, false) => &LibraryOptions::SPECS[1..],
+    }
 }
 
 /// The configuration of one node.
@@ -133,9 +139,9 @@ impl Settings {
     }
 
     /// Returns the workarounds that are in effect for openraft 0.9 or 0.10.
-    pub(crate) fn active_workarounds(&self, is_v0_9: bool) -> Workarounds {
+    pub(crate) fn active_workarounds(&self, is_v0_9: bool, are_needed: bool) -> Workarounds {
         let Workarounds { workarounds, time_out_requests, .. } = self.workarounds;
-        match (workarounds, is_v0_9) {
+        match (workarounds && are_needed, is_v0_9) {
             (false, _) => Workarounds::NONE,
             (true, false) => Workarounds { workarounds, time_out_requests, ..Workarounds::NONE },
             (true, true) => self.workarounds,

@@ -128,6 +128,16 @@ pub trait Application: Sized + OptionalSend + OptionalSync + 'static {
         Storage::default()
     }
 
+    /// Returns whether the simulation should avoid openraft's known bugs on the application's behalf,
+    /// which it does by default. Production has no such help.
+    ///
+    /// Return `false` to test what you ship. With 0.10, [`read`](Self::read) and
+    /// [`write`](Self::write) then need a timeout of their own.
+    #[must_use]
+    fn needs_workarounds() -> bool {
+        true
+    }
+
     /// Returns the metadata that openraft stores for a member, such as its address. The simulated
     /// network doesn't use it.
     #[must_use]

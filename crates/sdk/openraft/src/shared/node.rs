@@ -46,7 +46,7 @@ impl<A: Application> squall_tokio::Application for OpenraftSystem<A> {
                 ..Capabilities::NONE
             },
             stops_on_disk_error: true,
-            settings: settings_support(&settings.portable, &config::<A>(settings)),
+            settings: settings_support::<A>(&settings.portable, &config::<A>(settings)),
             raft_events: RaftEventKinds::ALL.difference(unreported),
             storage_methods: METHOD_NAMES,
             variations: variations(),
@@ -104,7 +104,7 @@ async fn run<A: Application>(
     let recovered = observed::recover(node, &*application, &mut log, &mut machine).await;
     let recovered = recovered.map_err(inconsistent)?;
 
-    let workarounds = settings.active_workarounds(IS_V0_9);
+    let workarounds = settings.active_workarounds(IS_V0_9, A::needs_workarounds());
     let tracker = Tracker::new(node.clone(), workarounds, recovered, IS_V0_9);
     let log = ObservedLog { inner: log, tracker: tracker.clone() };
     let machine = ObservedStateMachine {
@@ -172,7 +172,10 @@ fn config<A: Application>(settings: &Settings) -> Config {
 
 /// Determines which node settings the application honors, by comparing the `requested` settings
 /// with the openraft configuration in effect.
-fn settings_support(requested: &PortableSettings, config: &Config) -> SettingsSupport {
+fn settings_support<A: Application>(
+    requested: &PortableSettings,
+    config: &Config,
+) -> SettingsSupport {
     fn support<T: PartialEq>(requested: T, effective: T) -> Support<T> {
         if requested == effective { Support::Honored } else { Support::Fixed(effective) }
     }
@@ -195,7 +198,7 @@ fn settings_support(requested: &PortableSettings, config: &Config) -> SettingsSu
         snapshot_every: support(requested.snapshot_every, snapshot_every),
         catch_up_entries: support(requested.catch_up_entries, config.max_in_snapshot_log_to_keep),
         read_mode: Support::Fixed(ReadMode::ReadIndex),
-        options: option_specs(IS_V0_9),
+        options: option_specs(IS_V0_9, A::needs_workarounds()),
         ..SettingsSupport::ALL
     }
 }
