@@ -25,7 +25,7 @@ pub(crate) enum Bench {
     Overhead,
     /// CPU time of `squall check` on Jepsen register histories
     Check,
-    /// Simulated time per CPU-second of the openraft example, under Squall and under turmoil
+    /// Simulated time per CPU-second of a store on openraft 0.9, under Squall and under turmoil
     Turmoil,
     /// CPU time per operation of a raft-rs cluster, under Squall and under madsim, alone and with
     /// every core busy

@@ -85,6 +85,9 @@ pub(crate) fn projects(sh: &Shell) -> Result<()> {
         sh.remove_path(dir.join("target"))?;
     }
 
+    // Earlier releases generated this project, which must keep passing its tests.
+    cmd!(sh, "cargo test --package openraft-0-9-kv --test simulation").run()?;
+
     repo::require(sh, "go")?;
     let dir = temp.path().join("hashicorp");
     cmd!(sh, "{squall} init {dir} --in-process hashicorp-raft --squall {root}").run()?;
@@ -193,7 +196,7 @@ pub(crate) fn platforms(sh: &Shell) -> Result<()> {
         repo::require_target(sh, target)?;
         // Skip zstd's build script, which would need a C compiler for the target.
         let config = format!("target.{target}.zstd.rustc-link-lib=[]");
-        let features = "openraft,raft-rs,squall-raft-rs/protobuf-codec";
+        let features = "openraft,openraft-0-10,raft-rs,squall-raft-rs/protobuf-codec";
         cmd!(sh, "cargo clippy --config {config} --target {target}")
             .args(["--package", "squall", "--features", features, "--", "-D", "warnings"])
             .run()?;

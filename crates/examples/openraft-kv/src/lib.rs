@@ -6,11 +6,16 @@ pub mod disk;
 mod log_store;
 mod state_machine;
 
-use std::io::Cursor;
+use std::fmt;
+use std::time::Duration;
 
+use openraft::raft::ClientWriteResponse;
+use openraft::storage::RaftStateMachine;
+use openraft::{Config, Raft, ReadPolicy};
 use serde::{Deserialize, Serialize};
+use tokio::time::timeout;
 
-pub use log_store::{LogStore, Types};
+pub use log_store::LogStore;
 pub use state_machine::StateMachine;
 
 openraft::declare_raft_types!(
@@ -18,8 +23,8 @@ openraft::declare_raft_types!(
     pub TypeConfig: D = Command, R = bool
 );
 
-/// A handle to a running node.
-pub type Raft = openraft::Raft<TypeConfig>;
+/// A boxed error of any type that can be sent between threads.
+pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
 /// A replicated command that modifies the key-value store.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -30,12 +35,36 @@ pub enum Command {
     CompareAndSwap { key: String, expected: Option<String>, value: String },
 }
 
+impl fmt::Display for Command {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        fmt::Debug::fmt(self, f)
+    }
+}
+
 /// Returns the value of a key. Fails if this node is not the leader.
 pub async fn get(
-    raft: &Raft,
+    raft: &Raft<TypeConfig, impl RaftStateMachine<TypeConfig>>,
     machine: &StateMachine,
     key: &str,
-) -> Result<Option<String>, Box<dyn std::error::Error + Send + Sync>> {
-    raft.ensure_linearizable().await?;
+) -> Result<Option<String>, BoxError> {
+    let limit = request_timeout(raft.config());
+    timeout(limit, raft.ensure_linearizable(ReadPolicy::ReadIndex)).await??;
     Ok(machine.with_data(|data| data.get(key).cloned()))
+}
+
+/// Replicates and applies a command. After any error, the command may still take effect.
+pub async fn write(
+    raft: &Raft<TypeConfig, impl RaftStateMachine<TypeConfig>>,
+    command: Command,
+) -> Result<ClientWriteResponse<TypeConfig>, BoxError> {
+    let limit = request_timeout(raft.config());
+    Ok(timeout(limit, raft.client_write(command)).await??)
+}
+
+/// Returns the time after which a request is given up, which allows for several elections.
+///
+/// A leader that is deposed and then removed never learns the outcome of its pending requests, and
+/// openraft would wait for it forever.
+fn request_timeout(config: &Config) -> Duration {
+    7 * Duration::from_millis(config.election_timeout_max)
 }

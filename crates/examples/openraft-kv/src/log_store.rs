@@ -1,57 +1,58 @@
 //! The Raft log, which is kept in memory and persisted in a write-ahead log.
+//!
+//! A change is visible at once, and a thread makes it durable in the background. A leader can then
+//! replicate an entry while it writes it, and one sync covers all changes that have queued up.
 
 use std::collections::BTreeMap;
 use std::io;
 use std::ops::RangeBounds;
-use std::path::{Path, PathBuf};
-use std::sync::{Arc, Mutex, MutexGuard};
+use std::path::Path;
+use std::sync::{Arc, Mutex, MutexGuard, mpsc};
 
-use openraft::storage::{LogFlushed, RaftLogStorage};
-use openraft::{Entry, LogId, LogState, RaftLogReader, RaftTypeConfig, StorageIOError, Vote};
+use openraft::storage::{IOFlushed, RaftLogStorage};
+use openraft::type_config::alias::{EntryOf, LogIdOf, VoteOf};
+use openraft::{LogIdOptionExt, LogState, RaftLogReader};
 use serde::{Deserialize, Serialize};
 use squall_assert::{always, sometimes};
+use tokio::sync::oneshot;
 
+use crate::TypeConfig;
 use crate::disk::RecordFile;
 
-type StorageResult<T> = Result<T, openraft::StorageError<u64>>;
+type Entry = EntryOf<TypeConfig>;
+type LogId = LogIdOf<TypeConfig>;
+type Vote = VoteOf<TypeConfig>;
 
-/// The openraft type configurations that a [`LogStore`] supports.
-pub trait Types: RaftTypeConfig<NodeId = u64, Entry = Entry<Self>, D: Clone> {}
-
-impl<C: RaftTypeConfig<NodeId = u64, Entry = Entry<C>, D: Clone>> Types for C {}
+/// A function that is called once a change is durable, or has failed.
+type Callback = Box<dyn FnOnce(io::Result<()>) + Send>;
 
 /// A handle to the log. Clones refer to the same log.
 #[derive(Clone)]
-pub struct LogStore<C: Types = crate::TypeConfig>(Arc<Mutex<Inner<C>>>);
-
-struct Inner<C: Types> {
-    path: PathBuf,
-    file: RecordFile,
-    log: Log<C>,
+pub struct LogStore {
+    log: Arc<Mutex<Log>>,
+    writer: mpsc::Sender<(Change, Callback)>,
 }
 
 #[derive(Clone, Default, Serialize, Deserialize)]
-#[serde(bound = "")]
-struct Log<C: Types> {
-    vote: Option<Vote<u64>>,
-    committed: Option<LogId<u64>>,
-    purged: Option<LogId<u64>>,
-    entries: BTreeMap<u64, Entry<C>>,
+struct Log {
+    vote: Option<Vote>,
+    committed: Option<LogId>,
+    purged: Option<LogId>,
+    entries: BTreeMap<u64, Entry>,
 }
 
-/// A record in the write-ahead log.
-#[derive(Serialize, Deserialize)]
-#[serde(bound = "")]
-enum Change<C: Types> {
-    Checkpoint(Log<C>),
-    Vote(Vote<u64>),
-    Commit(Option<LogId<u64>>),
-    Append(Vec<Entry<C>>),
+/// A change to the log. Each record of the write-ahead log is a list of these.
+#[derive(Clone, Serialize, Deserialize)]
+enum Change {
+    Checkpoint(Log),
+    Vote(Vote),
+    Commit(Option<LogId>),
+    Append(Vec<Entry>),
     Truncate { from: u64 },
 }
 
-impl<C: Types> Log<C> {
-    fn apply(&mut self, change: Change<C>) {
+impl Log {
+    fn apply(&mut self, change: Change) {
         match change {
             Change::Checkpoint(log) => *self = log,
             Change::Vote(vote) => self.vote = Some(vote),
@@ -62,55 +63,86 @@ impl<C: Types> Log<C> {
             Change::Truncate { from } => drop(self.entries.split_off(&from)),
         }
     }
-
-    /// Replaces the write-ahead log with one that holds only the current state.
-    fn checkpoint(&self, path: &Path) -> io::Result<RecordFile> {
-        RecordFile::create(path, &Change::Checkpoint(self.clone()))
-    }
 }
 
-impl<C: Types> LogStore<C> {
+impl LogStore {
     /// Opens the log in the directory `dir`, or creates an empty one.
     pub fn open(dir: &Path) -> io::Result<Self> {
         let path = dir.join("wal");
         let mut log = Log::default();
-        for change in RecordFile::read(&path)? {
+        for change in RecordFile::read::<Vec<Change>>(&path)?.into_iter().flatten() {
             log.apply(change);
         }
 
         // This removes a torn record, and makes records durable that were only in the page cache.
-        let file = log.checkpoint(&path)?;
-        Ok(LogStore(Arc::new(Mutex::new(Inner { path, file, log }))))
+        let file = RecordFile::create(&path, &vec![Change::Checkpoint(log.clone())])?;
+
+        let (writer, changes) = mpsc::channel();
+        std::thread::spawn(move || write_batches(&path, file, &changes));
+        Ok(LogStore { log: Arc::new(Mutex::new(log)), writer })
     }
 
-    fn lock(&self) -> MutexGuard<'_, Inner<C>> {
-        self.0.lock().expect("no task panics while it holds the lock")
+    fn lock(&self) -> MutexGuard<'_, Log> {
+        self.log.lock().expect("no task panics while it holds the lock")
     }
 
-    /// Makes a change durable, and then applies it. This blocks the task; a production server
-    /// would use `spawn_blocking` or a writer thread, which can be simulated too.
-    fn write(&self, change: Change<C>) -> StorageResult<()> {
-        let mut inner = self.lock();
-        inner.file.append(&change).map_err(|error| StorageIOError::write_logs(&error))?;
-        inner.log.apply(change);
-        Ok(())
+    /// Applies a change, and calls `done` when it is durable.
+    fn submit(&self, change: Change, done: Callback) -> io::Result<()> {
+        self.lock().apply(change.clone());
+        self.writer.send((change, done)).map_err(|_| io::Error::other("an earlier write failed"))
+    }
+
+    /// Applies a change, and waits until it is durable.
+    async fn write(&self, change: Change) -> io::Result<()> {
+        let (sender, result) = oneshot::channel();
+        self.submit(change, Box::new(|result| drop(sender.send(result))))?;
+        result.await.map_err(io::Error::other)?
     }
 }
 
-impl<C: Types> RaftLogReader<C> for LogStore<C> {
+/// Writes the changes in order, until the store is dropped or a write fails.
+fn write_batches(path: &Path, mut file: RecordFile, changes: &mpsc::Receiver<(Change, Callback)>) {
+    while let Ok(first) = changes.recv() {
+        let (batch, callbacks): (Vec<_>, Vec<_>) =
+            [first].into_iter().chain(changes.try_iter()).unzip();
+
+        // A checkpoint makes all earlier records obsolete, so it starts a new file.
+        let result = if batch.iter().any(|change| matches!(change, Change::Checkpoint(_))) {
+            RecordFile::create(path, &batch).map(|new| file = new)
+        } else {
+            file.append(&batch)
+        };
+
+        let result = result.map_err(Arc::new);
+        for done in callbacks {
+            done(result.clone().map_err(io::Error::other));
+        }
+
+        // After an error, the file's contents are unknown, and a later sync would prove nothing.
+        if result.is_err() {
+            return;
+        }
+    }
+}
+
+impl RaftLogReader<TypeConfig> for LogStore {
     async fn try_get_log_entries<R: RangeBounds<u64>>(
         &mut self,
         range: R,
-    ) -> StorageResult<Vec<Entry<C>>> {
-        Ok(self.lock().log.entries.range(range).map(|(_, entry)| entry.clone()).collect())
+    ) -> io::Result<Vec<Entry>> {
+        Ok(self.lock().entries.range(range).map(|(_, entry)| entry.clone()).collect())
+    }
+
+    async fn read_vote(&mut self) -> io::Result<Option<Vote>> {
+        Ok(self.lock().vote)
     }
 }
 
-impl<C: Types> RaftLogStorage<C> for LogStore<C> {
+impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = Self;
 
-    async fn get_log_state(&mut self) -> StorageResult<LogState<C>> {
-        let log = &self.lock().log;
+    async fn get_log_state(&mut self) -> io::Result<LogState<TypeConfig>> {
+        let log = self.lock();
         let last = log.entries.last_key_value().map(|(_, entry)| entry.log_id);
         Ok(LogState { last_purged_log_id: log.purged, last_log_id: last.or(log.purged) })
     }
@@ -119,46 +151,41 @@ impl<C: Types> RaftLogStorage<C> for LogStore<C> {
         self.clone()
     }
 
-    async fn save_vote(&mut self, vote: &Vote<u64>) -> StorageResult<()> {
-        self.write(Change::Vote(*vote))
+    async fn save_vote(&mut self, vote: &Vote) -> io::Result<()> {
+        self.write(Change::Vote(*vote)).await
     }
 
-    async fn read_vote(&mut self) -> StorageResult<Option<Vote<u64>>> {
-        Ok(self.lock().log.vote)
+    /// Persists the ID of the last committed entry. This method is optional, but without it a
+    /// restart would take the state machine back to its last snapshot.
+    async fn save_committed(&mut self, committed: Option<LogId>) -> io::Result<()> {
+        self.write(Change::Commit(committed)).await
     }
 
-    /// Persists the ID of the last committed entry. openraft documents this method as optional, but
-    /// without it a restarted leader serves reads that miss acknowledged writes.
-    async fn save_committed(&mut self, committed: Option<LogId<u64>>) -> StorageResult<()> {
-        self.write(Change::Commit(committed))
+    async fn read_committed(&mut self) -> io::Result<Option<LogId>> {
+        Ok(self.lock().committed)
     }
 
-    async fn read_committed(&mut self) -> StorageResult<Option<LogId<u64>>> {
-        Ok(self.lock().log.committed)
-    }
-
-    async fn append<I>(&mut self, entries: I, callback: LogFlushed<C>) -> StorageResult<()>
+    async fn append<I>(&mut self, entries: I, callback: IOFlushed<TypeConfig>) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry<C>>,
+        I: IntoIterator<Item = Entry>,
     {
-        self.write(Change::Append(entries.into_iter().collect()))?;
-        callback.log_io_completed(Ok(()));
-        Ok(())
+        let change = Change::Append(entries.into_iter().collect());
+        self.submit(change, Box::new(|result| callback.io_completed(result)))
     }
 
-    async fn truncate(&mut self, first: LogId<u64>) -> StorageResult<()> {
-        let committed = self.lock().log.committed.map(|id| id.index);
-        always!(Some(first.index) > committed, "committed-entries-are-kept");
-        self.write(Change::Truncate { from: first.index })
+    async fn truncate_after(&mut self, last: Option<LogId>) -> io::Result<()> {
+        let from = last.next_index();
+        let first_uncommitted = self.lock().committed.next_index();
+        always!(from >= first_uncommitted, "committed-entries-are-kept");
+        self.write(Change::Truncate { from }).await
     }
 
-    async fn purge(&mut self, last: LogId<u64>) -> StorageResult<()> {
-        let Inner { path, file, log } = &mut *self.lock();
+    async fn purge(&mut self, last: LogId) -> io::Result<()> {
+        let mut log = self.lock().clone();
         log.entries = log.entries.split_off(&(last.index + 1));
         log.purged = Some(last);
         sometimes!(log.entries.is_empty(), "whole-log-purged");
 
-        *file = log.checkpoint(path).map_err(|error| StorageIOError::write_logs(&error))?;
-        Ok(())
+        self.write(Change::Checkpoint(log)).await
     }
 }

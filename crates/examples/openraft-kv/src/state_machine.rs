@@ -4,25 +4,27 @@
 //! follow the snapshot.
 
 use std::collections::BTreeMap;
-use std::io::{self, Cursor};
+use std::io;
 use std::path::{Path, PathBuf};
 use std::sync::{Arc, Mutex, MutexGuard};
 use std::time::Duration;
 
-use openraft::storage::RaftStateMachine;
-use openraft::{
-    AsyncRuntime, BasicNode, Entry, EntryPayload, LogId, RaftSnapshotBuilder, Snapshot,
-    StorageIOError, TokioRuntime,
+use futures_util::{Stream, TryStreamExt};
+use openraft::storage::{EntryResponder, RaftStateMachine};
+use openraft::type_config::alias::{
+    EntryOf, LogIdOf, SnapshotMetaOf, SnapshotOf, StoredMembershipOf,
 };
+use openraft::{EntryPayload, RaftSnapshotBuilder};
 use serde::{Deserialize, Serialize};
 use squall_assert::buggify;
 
 use crate::disk::RecordFile;
 use crate::{Command, TypeConfig};
 
-type StorageResult<T> = Result<T, openraft::StorageError<u64>>;
-type Membership = openraft::StoredMembership<u64, BasicNode>;
-type SnapshotMeta = openraft::SnapshotMeta<u64, BasicNode>;
+type LogId = LogIdOf<TypeConfig>;
+type Membership = StoredMembershipOf<TypeConfig>;
+type Snapshot = SnapshotOf<TypeConfig, Vec<u8>>;
+type SnapshotMeta = SnapshotMetaOf<TypeConfig>;
 
 /// A handle to the state machine. Clones refer to the same state.
 #[derive(Clone)]
@@ -31,7 +33,7 @@ pub struct StateMachine(Arc<Mutex<Inner>>);
 #[derive(Default)]
 struct Inner {
     path: PathBuf,
-    applied: Option<LogId<u64>>,
+    applied: Option<LogId>,
     membership: Membership,
     data: BTreeMap<String, String>,
     /// The current snapshot, which is also stored in the file at `path`.
@@ -66,6 +68,19 @@ impl StateMachine {
 }
 
 impl Inner {
+    /// Applies an entry, and returns whether it changed a key.
+    fn apply(&mut self, entry: EntryOf<TypeConfig>) -> bool {
+        self.applied = Some(entry.log_id);
+        match entry.payload {
+            EntryPayload::Blank => false,
+            EntryPayload::Normal(command) => self.execute(command),
+            EntryPayload::Membership(membership) => {
+                self.membership = Membership::new(self.applied, membership);
+                false
+            }
+        }
+    }
+
     /// Executes a command, and returns whether it changed the key.
     fn execute(&mut self, command: Command) -> bool {
         match command {
@@ -100,65 +115,49 @@ impl Inner {
     }
 }
 
-impl From<StoredSnapshot> for Snapshot<TypeConfig> {
+impl From<StoredSnapshot> for Snapshot {
     fn from(StoredSnapshot { meta, data }: StoredSnapshot) -> Self {
-        Snapshot { meta, snapshot: Box::new(Cursor::new(data)) }
+        Snapshot { meta, snapshot: data }
     }
 }
 
 impl RaftStateMachine<TypeConfig> for StateMachine {
+    type SnapshotData = Vec<u8>;
     type SnapshotBuilder = SnapshotBuilder;
 
-    async fn applied_state(&mut self) -> StorageResult<(Option<LogId<u64>>, Membership)> {
+    async fn applied_state(&mut self) -> io::Result<(Option<LogId>, Membership)> {
         let inner = self.lock();
         Ok((inner.applied, inner.membership.clone()))
     }
 
-    async fn apply<I>(&mut self, entries: I) -> StorageResult<Vec<bool>>
+    async fn apply<S>(&mut self, mut entries: S) -> io::Result<()>
     where
-        I: IntoIterator<Item = Entry<TypeConfig>>,
+        S: Stream<Item = io::Result<EntryResponder<TypeConfig>>> + Unpin + Send,
     {
-        let mut inner = self.lock();
-        let apply = |entry: Entry<TypeConfig>| {
-            inner.applied = Some(entry.log_id);
-            match entry.payload {
-                EntryPayload::Blank => false,
-                EntryPayload::Normal(command) => inner.execute(command),
-                EntryPayload::Membership(membership) => {
-                    inner.membership = Membership::new(Some(entry.log_id), membership);
-                    false
-                }
+        while let Some((entry, responder)) = entries.try_next().await? {
+            let has_changed = self.lock().apply(entry);
+            if let Some(responder) = responder {
+                responder.send(has_changed);
             }
-        };
-        Ok(entries.into_iter().map(apply).collect())
+        }
+        Ok(())
     }
 
     async fn get_snapshot_builder(&mut self) -> SnapshotBuilder {
         let inner = self.lock();
-        let meta = SnapshotMeta {
-            last_log_id: inner.applied,
-            last_membership: inner.membership.clone(),
-            snapshot_id: format!("{:?}", inner.applied),
-        };
+        let meta =
+            SnapshotMeta { last_log_id: inner.applied, last_membership: inner.membership.clone() };
         SnapshotBuilder { machine: self.clone(), meta, data: inner.data.clone() }
     }
 
-    async fn begin_receiving_snapshot(&mut self) -> StorageResult<Box<Cursor<Vec<u8>>>> {
-        Ok(Box::default())
-    }
-
-    async fn install_snapshot(
-        &mut self,
-        meta: &SnapshotMeta,
-        data: Box<Cursor<Vec<u8>>>,
-    ) -> StorageResult<()> {
-        let snapshot = StoredSnapshot { meta: meta.clone(), data: data.into_inner() };
+    async fn install_snapshot(&mut self, meta: &SnapshotMeta, data: Vec<u8>) -> io::Result<()> {
+        let snapshot = StoredSnapshot { meta: meta.clone(), data };
         let mut inner = self.lock();
-        let installed = inner.save(&snapshot).and_then(|()| inner.restore(&snapshot));
-        installed.map_err(|error| StorageIOError::write_snapshot(None, &error).into())
+        inner.save(&snapshot)?;
+        inner.restore(&snapshot)
     }
 
-    async fn get_current_snapshot(&mut self) -> StorageResult<Option<Snapshot<TypeConfig>>> {
+    async fn get_current_snapshot(&mut self) -> io::Result<Option<Snapshot>> {
         Ok(self.lock().snapshot.clone().map(Snapshot::from))
     }
 }
@@ -171,16 +170,17 @@ pub struct SnapshotBuilder {
 }
 
 impl RaftSnapshotBuilder<TypeConfig> for SnapshotBuilder {
-    async fn build_snapshot(&mut self) -> StorageResult<Snapshot<TypeConfig>> {
+    type SnapshotData = Vec<u8>;
+
+    async fn build_snapshot(&mut self) -> io::Result<Snapshot> {
         // The test data is small. Let the simulator make the snapshot as slow as a large one.
         if buggify!("slow-snapshot") {
-            TokioRuntime::sleep(Duration::from_millis(200)).await;
+            tokio::time::sleep(Duration::from_millis(200)).await;
         }
 
         let data = postcard::to_vec(&self.data).expect("strings are serializable");
         let snapshot = StoredSnapshot { meta: self.meta.clone(), data };
-        let saved = self.machine.lock().save(&snapshot);
-        saved.map_err(|error| StorageIOError::write_snapshot(None, &error))?;
+        self.machine.lock().save(&snapshot)?;
         Ok(snapshot.into())
     }
 }

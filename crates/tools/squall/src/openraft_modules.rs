@@ -25,8 +25,7 @@ macro_rules! integration {
 /// Implement [`Application`](openraft::Application), and pass the result of
 /// [`sut`](openraft::sut) to [`test()`](crate::test). Squall
 /// provides the network, bootstraps the cluster and changes its membership. It also wraps the
-/// storage, so that the invariant checks run without any instrumentation. `squall init --in-process openraft`
-/// generates a complete example.
+/// storage, so that the invariant checks run without any instrumentation.
 ///
 /// | openraft | Feature of `squall` | Module |
 /// |---|---|---|
@@ -46,7 +45,8 @@ pub mod openraft {
 ///
 /// Implement [`Application`](openraft_0_10::Application), and pass the result of
 /// [`sut`](openraft_0_10::sut) to [`test()`](crate::test). The API is the same as that of
-/// `squall::openraft`, which supports 0.9.
+/// `squall::openraft`, which supports 0.9. `squall init --in-process openraft` generates a complete
+/// example.
 #[cfg(feature = "openraft-0-10")]
 pub mod openraft_0_10 {
     integration!(v0_10);

@@ -1,8 +1,4 @@
 //! Runs the application in Squall's scenarios. Set `SQUALL_SEEDS=100` to run more seeds.
-//!
-//! A rare seed fails with `liveness/no-leader` because of openraft 0.9 itself: a node that has
-//! appended its own removal no longer campaigns, and its longer log blocks the others. That node
-//! is shown as removed, or as a learner. See <https://github.com/databendlabs/openraft/issues/2091>.
 
 mod sut;
 

@@ -2,16 +2,15 @@
 
 use std::path::Path;
 
-use openraft::LogId;
-use openraft_kv::{Command, LogStore, Raft, StateMachine, TypeConfig};
-use squall::openraft::{Application, BoxError};
+use openraft_kv::{Command, LogStore, StateMachine, TypeConfig};
+use squall::openraft_0_10::{Application, BoxError, LogId, Raft};
 use squall::system::{Capabilities, Contract, Digest, Key, Op, Output, Value, ValueAlphabet};
 use squall::tokio::Storage;
 
 /// To test a feature such as a lease or a watch, add `.with_workload(my_clients)`. See "Write your own
 /// clients" in Squall's book.
 pub fn sut() -> squall::Sut {
-    squall::openraft::sut::<Kv>("openraft-kv", env!("CARGO_PKG_VERSION"))
+    squall::openraft_0_10::sut::<Kv>("openraft-kv", env!("CARGO_PKG_VERSION"))
         .with_command("cargo run --profile test -F cli --example squall --")
 }
 
@@ -27,11 +26,15 @@ impl Application for Kv {
         Ok((Kv(machine.clone()), LogStore::open(dir)?, machine))
     }
 
-    async fn read(&self, raft: &Raft, key: Key) -> Result<Option<Value>, BoxError> {
+    async fn read(&self, raft: &Raft<Self>, key: Key) -> Result<Option<Value>, BoxError> {
         Ok(openraft_kv::get(raft, &self.0, &text(&key)).await?.map(Value::from))
     }
 
-    async fn write(&self, raft: &Raft, op: Op) -> Result<(Output, LogId<u64>), BoxError> {
+    async fn write(
+        &self,
+        raft: &Raft<Self>,
+        op: Op,
+    ) -> Result<(Output, LogId<TypeConfig>), BoxError> {
         let key = text(op.key());
         let value = op.value().map(text).unwrap_or_default();
         let command = match &op {
@@ -44,7 +47,7 @@ impl Application for Kv {
             _ => unreachable!("the contract declares no other writes"),
         };
 
-        let response = raft.client_write(command).await?;
+        let response = openraft_kv::write(raft, command).await?;
         let is_cas = matches!(op, Op::Cas { .. });
         Ok((if is_cas { Output::Swapped(response.data) } else { Output::Done }, response.log_id))
     }
@@ -60,6 +63,11 @@ impl Application for Kv {
 
     fn storage() -> Storage {
         Storage::SimulatedPosix
+    }
+
+    /// Tests the application as it runs in production, where Squall can't hide openraft's bugs.
+    fn needs_workarounds() -> bool {
+        false
     }
 }
 
