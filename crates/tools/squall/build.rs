@@ -35,7 +35,8 @@ fn main() {
 }
 
 /// Exports the target, the compiler version and a hash of `Cargo.lock`. Together with the source
-/// revision, these identify builds that produce the same traces.
+/// revision, these identify builds that produce the same traces. Also exports the level of
+/// optimization, which determines how many seeds a case can afford.
 fn toolchain() {
     let set = |name: &str, value: Option<String>| {
         let value = value.unwrap_or_else(|| "unknown".to_owned());
@@ -43,6 +44,7 @@ fn toolchain() {
     };
 
     set("TARGET", env::var("TARGET").ok());
+    set("OPT_LEVEL", env::var("OPT_LEVEL").ok());
 
     let rustc = env::var_os("RUSTC").expect("cargo sets RUSTC");
     let stdout = Command::new(rustc).arg("--version").output().ok();

@@ -8,7 +8,7 @@ use squall::internal::verification::{Blindness, CaseResult, Outcome};
 use squall::scenario::ScenarioSource;
 use squall::{InjectedBug, Sut};
 use squall_bugs::{BuggyConfig, BuggyNode, Effects, InjectionPoint, NodeInput};
-use squall_scenario::{Case, Expectation, Scenario};
+use squall_scenario::{CASE_VERSION, Case, Expectation, Needs, Scenario};
 use squall_system::{
     BootContext, ConfigOverrides, Contract, DecodeError, Effect, EntryFingerprint, Halt,
     MemoryUsage, MessageSummary, ModelSupport, Nanos, NodeStatus, RaftEventKinds, RaftVariation,
@@ -235,8 +235,10 @@ fn case_is_untested_once_the_system_lacks_what_revealed_its_bug() {
 fn older_case_is_untested_without_an_event_that_its_rule_may_have_used() {
     // A format before 1.4 has no record of what the system supported.
     let mut case = saved_case(squall_bugs::find_by_id("no-fsync").unwrap(), 20_000);
-    case.failure_rate.as_mut().unwrap().unsupported = None;
     case.scenario.expect.signatures = vec!["spec/sync-skipped".parse().unwrap()];
+    case.needs = Needs::default();
+    let text = case.to_toml().replacen(CASE_VERSION, "1.3", 1);
+    let case = squall_scenario::parse_case("old.case.toml", &text, &[]).unwrap();
 
     for (lost, is_needed) in [("raft.vote", true), ("raft.read", false)] {
         let loss = Loss::all().find(|loss| loss.name() == lost).unwrap();

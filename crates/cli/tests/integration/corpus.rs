@@ -383,7 +383,7 @@ fn case_without_an_origin_must_reach_its_conditions() {
 
 /// A known bug that about half of all seeds show, under several signatures. Seed 0 fails, and seed 4
 /// passes because it has no write.
-pub(crate) const UNRELIABLE: &str = "squall-case = '1.2'
+pub(crate) const UNRELIABLE: &str = "squall-case = '1.7'
 title = 'Writes are lost.'
 expect = { verdict = 'fail', signatures = ['linearizable/lost-update'] }
 seed = 0 # A comment.

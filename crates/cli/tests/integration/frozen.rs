@@ -11,6 +11,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use serde_json::Value;
+use squall_scenario::FeatureKind;
 use squall_sweep::RunRecord;
 
 use crate::html_report::embedded_data;
@@ -135,7 +136,8 @@ fn trace_and_case_of_a_workload_are_read_whole() {
         let text = fs::read_to_string(tmp.path("workload.case.toml")).unwrap();
         let case = squall_scenario::parse_case("workload.case.toml", &text, &[]).unwrap();
         assert_eq!(case.scenario.workload.external_clients, 2);
-        assert!(case.failure_rate.unwrap().exercised.contains("assertion one-holder"));
+        let needed = [FeatureKind::Program.of("workload"), FeatureKind::Assertion.of("one-holder")];
+        assert_eq!(case.needs.features, needed.into());
     }
 }
 

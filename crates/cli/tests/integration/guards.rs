@@ -1,5 +1,7 @@
 //! Tests that a saved case still notices its bug after a change has shifted its seeds.
 
+mod year;
+
 use std::fs;
 
 use serde_json::Value;
@@ -135,18 +137,58 @@ fn rate_never_comes_from_a_list_of_seeds() {
 }
 
 #[test]
-fn rate_of_an_earlier_format_does_not_end_the_search() {
-    let tmp = TestDir::empty("guard-overstated");
-    tmp.write("s.toml", unreliable_scenario());
-    let case =
-        "squall-case = '1.3'\ntitle = 'x'\nseed = 1\nsut = 'squall-demo'\nlimits.duration = '100ms'
-        expect = { verdict = 'pass', signatures = ['linearizable/*'] }\norigin.scenario = 's.toml'
-        failure-rate = { of = 'origin', failed = 11, seeds = 11 }";
-    tmp.write("old.case.toml", case);
-    tmp.write("s.toml", unreliable_scenario().replace("inject-bug", "# inject-bug"));
+fn rate_that_may_include_another_bug_never_lets_a_case_pass() {
+    let tmp = TestDir::empty("guard-mixed");
+    let rate = "failure-rate = { of = 'case', failed = 5, seeds = 5, unsupported = [] }";
+    let fixed = UNRELIABLE.replace("'1.7'", "'1.6'").replace("'fail'", "'pass'");
+    let case = format!("{fixed}{rate}\n").replace("seed = 0", "seed = 4");
+    tmp.write("old.case.toml", &case);
+    expect(&tmp, 100, "replay old.case.toml --max-events 50k");
 
-    let output = words(&tmp, 0, "replay old.case.toml --max-events 50k");
-    assert!(output.contains("did not occur in ") && !output.contains(" 5 other seeds"), "{output}");
+    // The doubt survives a rewrite, until the user lifts it.
+    replace_line(&tmp, "old.case.toml", "inject-bug", "");
+    let added = add(&tmp, "old.case.toml --expect pass --max-events 20k");
+    for path in ["old.case.toml", &added] {
+        let replay = format!("replay {path} --max-events 20k");
+        assert!(words(&tmp, 6, &replay).contains("set `mixed = false`"));
+        replace_line(&tmp, path, "failure-rate", &rate.replace(" }", ", mixed = false }\n"));
+        expect(&tmp, 0, &replay);
+    }
+
+    // With the bug, a new measurement replaces the rate.
+    let path = "traces/regressions/named.case.toml";
+    tmp.write(path, case);
+    assert_eq!(add(&tmp, &format!("{path} --max-events 100k")), path);
+    replace_line(&tmp, path, "inject-bug", "");
+    expect(&tmp, 0, &format!("replay {path}"));
+}
+
+#[test]
+fn title_has_no_effect_on_a_verdict() {
+    let tmp = TestDir::empty("guard-title");
+    let case = UNRELIABLE.replace("'1.7'", "'1.2'").replace("seed = 0", "seed = 4");
+    tmp.write("a.case.toml", case.replace("Writes are lost.", "the workload failed"));
+    expect(&tmp, 100, "replay a.case.toml");
+}
+
+#[test]
+fn addition_names_the_budget_that_a_rare_bug_needs() {
+    let tmp = TestDir::empty("guard-budget");
+    for (events, is_too_rare) in [(100_000, false), (40_000_000, true)] {
+        let rate = format!("{{ of = 'case', failed = 10, seeds = 20, events = {events} }}");
+        tmp.write("a.case.toml", format!("{UNRELIABLE}failure-rate = {rate}"));
+        let output = words(&tmp, 0, &format!("corpus add a.case.toml --dir {events}"));
+        assert_eq!(output.contains("verify it with --max-events 20M"), is_too_rare, "{output}");
+    }
+}
+
+#[test]
+fn rare_open_bug_gets_advice_that_suits_it() {
+    let tmp = TestDir::empty("guard-open");
+    let rate = "failure-rate = { of = 'case', failed = 0, seeds = 10 }";
+    tmp.write("a.case.toml", format!("{UNRELIABLE}{rate}").replace("inject-bug", "# inject-bug"));
+    let output = words(&tmp, 6, "replay a.case.toml --max-events 20k");
+    assert!(output.contains("if the bug is still open") && !output.contains("put the"), "{output}");
 }
 
 #[test]
@@ -202,7 +244,10 @@ fn case_is_untested_until_its_bug_has_been_measured() {
 
     // The guard is now good, but a pass still needs enough of its seeds.
     let output = words(&tmp, 6, "corpus verify --max-events 1");
-    assert!(output.contains("would have caused 0.") && output.contains("raise --max"), "{output}");
+    assert!(
+        output.contains("would have caused 0.") && output.contains("with --max-events 1M or more"),
+        "{output}"
+    );
 }
 
 #[test]

@@ -49,7 +49,7 @@ fn case_is_about_one_wording_and_needs_its_forbidden_line() {
     assert!(words(&tmp, 100, &verify).contains("has a different failure"));
 
     describe(&tmp, SINGLE);
-    assert!(words(&tmp, 6, &verify).contains("`error` is no longer in the server's description"));
+    assert!(words(&tmp, 6, &verify).contains("`error` (assertions)"));
 }
 
 #[test]
@@ -86,14 +86,19 @@ fn each_field_has_a_case_that_needs_it_to_be_compared() {
     expect(&tmp, 100, RUN);
     let [role, age] = ["role", "age"].map(|field| {
         let violation = format!("--violation convergence/diverged#users.{field}");
-        add(&tmp, &format!("latest --expect pass --max-events 20k {violation}"))
+        add(&tmp, &format!("latest --expect pass --max-events 30k {violation}"))
     });
     assert_ne!(role, age);
 
     write_script(&tmp, &rows(r#""role":2"#, r#""role":2"#));
-    expect(&tmp, 0, &format!("replay {role} {TRUST} --max-events 20k"));
-    let output = words(&tmp, 6, &format!("replay {age} {TRUST} --max-events 20k"));
-    assert!(output.contains("`users.age` is no longer"), "{output}");
+    expect(&tmp, 0, &format!("replay {role} {TRUST} --max-events 30k"));
+    let output = words(&tmp, 6, &format!("replay {age} {TRUST} --max-events 30k"));
+    assert!(output.contains("lacks `users.age` (tables)"), "{output}");
+
+    // The step that the result names cures it.
+    let text = fs::read_to_string(tmp.path(&age)).unwrap();
+    tmp.write(&age, text.replace("except = [", "except = ['users.age', "));
+    expect(&tmp, 0, &format!("replay {age} {TRUST} --max-events 30k"));
 }
 
 #[test]
@@ -151,15 +156,15 @@ fn case_of_an_observer_needs_raft_events() {
     let script = format!("{}sleep 0.5\n{}", report(role), report(assertion));
     let tmp = project("observer", 1, &format!("{SINGLE}raft-events = ['role']"), &script);
     expect(&tmp, 100, RUN);
-    add(&tmp, "latest --expect pass --max-events 20k");
+    add(&tmp, "latest --expect pass --max-events 30k");
 
-    let verify = format!("corpus verify {TRUST} --max-events 20k");
+    let verify = format!("corpus verify {TRUST} --max-events 30k");
     write_script(&tmp, &report(role));
     expect(&tmp, 0, &verify);
 
     write_script(&tmp, &script);
     describe(&tmp, SINGLE);
-    assert!(words(&tmp, 6, &verify).contains("no longer supports `raft-events`"));
+    assert!(words(&tmp, 6, &verify).contains("lacks `role` (events)"));
 }
 
 #[test]
@@ -167,11 +172,11 @@ fn case_of_a_forbidden_line_needs_a_pattern_that_matches_it() {
     let forbid = |pattern| format!("{SINGLE}log.forbidden.error = '{pattern}'");
     let tmp = project("pattern", 1, &forbid("ERROR"), "sleep 0.5; echo ERROR entry 7 is lost");
     expect(&tmp, 100, RUN);
-    add(&tmp, "latest --expect pass --max-events 20k");
+    add(&tmp, "latest --expect pass --max-events 30k");
 
-    let verify = format!("corpus verify {TRUST} --max-events 20k");
+    let verify = format!("corpus verify {TRUST} --max-events 30k");
     describe(&tmp, &forbid("ERROR*is late"));
-    assert!(words(&tmp, 6, &verify).contains("no longer matches the line"));
+    assert!(words(&tmp, 6, &verify).contains("lacks `ERROR entry 7 is lost` (lines)"));
 
     describe(&tmp, &forbid("ERROR*is lost"));
     write_script(&tmp, "");
@@ -184,11 +189,11 @@ fn known_failure_that_takes_the_place_of_a_bug_leaves_its_case_untested() {
     let script = |word| format!("sleep 0.5; echo {start} {word}; exit 1");
     let tmp = project("replaced", 1, SINGLE, &script("corrupt"));
     expect(&tmp, 100, RUN);
-    add(&tmp, "latest --expect pass --max-events 20k");
+    add(&tmp, "latest --expect pass --max-events 30k");
 
     write_script(&tmp, &script("broken"));
     tmp.write("k.toml", "[[failure]]\nname = 'a'\nreason = 'b'\nsignatures = ['sut/halt*']");
-    let verify = format!("corpus verify {TRUST} --max-events 20k --known-failures k.toml");
+    let verify = format!("corpus verify {TRUST} --max-events 30k --known-failures k.toml");
     assert!(words(&tmp, 6, &verify).contains("`a` may have taken its place"));
 }
 

@@ -114,7 +114,7 @@ fn case_is_untested_without_the_workload_that_it_needs() {
     for workload in ["none", "single"] {
         let result = lock(&tmp, workload, "corpus verify --dir .");
         assert!(result.stdout.contains("UNTESTED"), "{result:?}");
-        assert!(result.stdout.contains("workload, which no longer runs"), "{result:?}");
+        assert!(result.stdout.contains("`workload`"), "{result:?}");
     }
 
     tmp.write("bug.case.toml", must_pass.replace("external-clients = 2", "external = false"));
@@ -124,9 +124,10 @@ fn case_is_untested_without_the_workload_that_it_needs() {
 
 #[test]
 fn case_is_untested_with_another_workload() {
-    for (bug, workload, missing) in
-        [("no-margin", "unchecked", "assertion one-holder"), ("no-expiry", "other", "key lock")]
-    {
+    for (bug, workload, missing) in [
+        ("no-margin", "unchecked", "`one-holder` (assertions)"),
+        ("no-expiry", "other", "`lock` (keys)"),
+    ] {
         let tmp = project("workload-replaced");
         record_failure(&tmp, "lock", bug);
         let case = shrink(&tmp, "lock").replace(r#"verdict = "fail""#, r#"verdict = "pass""#);
@@ -135,7 +136,7 @@ fn case_is_untested_with_another_workload() {
         let replaced = lock(&tmp, workload, "corpus verify --dir . --max-events 20k");
         let output = Vec::from_iter(replaced.stdout.split_whitespace()).join(" ");
         assert!(output.contains("UNTESTED"), "{case} {replaced:?}");
-        assert!(output.contains(&format!("no longer uses the {missing}")), "{case} {replaced:?}");
+        assert!(output.contains(&format!("lacks {missing}")), "{case} {replaced:?}");
 
         tmp.write("bug.case.toml", case.replace(&format!("inject-bug = \"{bug}\""), ""));
         let fixed = lock(&tmp, "lock", "corpus verify --dir . --max-events 200k");

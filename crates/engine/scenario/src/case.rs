@@ -5,12 +5,13 @@
 //! failing run is saved, its random faults are replaced by an explicit list.
 //!
 //! ```toml
-//! squall-case = "1.6"
+//! squall-case = "1.7"
 //! title = "A partitioned follower serves a stale read"
 //! expect = { verdict = "fail", signatures = ["linearizable/stale-read"] }
 //! seed = 3
 //! origin = { scenario = "partitions", set = ["cluster.nodes=3"] }
-//! failure-rate = { of = "case", failed = 10, seeds = 23, actions = 1, unsupported = [] }
+//! failure-rate = { of = "case", failed = 10, seeds = 23, actions = 1, events = 1500000 }
+//! needs = { events = ["apply", "role"] }
 //! recorded = { squall = "0.1.0", system = "raft-rs 0.7.0", hash = "d90420086854", events = 65957 }
 //!
 //! name = "stale-read"
@@ -27,27 +28,28 @@
 //!   started.
 //! * `origin` and `theme` identify the sweep that found the failure.
 //! * `failure-rate` says how many other seeds of the case's [guard](GuardKind) failed while the bug
-//!   was present, and under which conditions. It determines how many seeds verify the case, and which
-//!   of them count.
+//!   was present. It determines how many seeds verify the case, and [`needs`](crate::needs) which of
+//!   them count.
 //! * `[full-run]` and `[origin-copy]` are scenarios of their own, for the guards other than the case
 //!   itself. They take the system, the injected bug and the expectation from the case.
 //! * A case that must pass can also state the conditions that it guards: the coverage points in
 //!   `[require]`, and the checks in `expect.checks`. If its run stops reaching them, passing no
 //!   longer shows that the bug is absent.
 
-use std::collections::BTreeSet;
 use std::fmt::{self, Write as _};
 
 use serde_json::{Map, Value};
 
 use crate::expect::Expectation;
 use crate::faults::ScriptedFault;
+use crate::needs::Needs;
+use crate::parse::migration::derive_needs;
 use crate::scenario::{Limits, Scenario};
 use crate::syntax::quantity::write_seed;
 
 /// The version of the case format that is written. The parser accepts any version with the same
 /// major number.
-pub const CASE_VERSION: &str = "1.6";
+pub const CASE_VERSION: &str = "1.7";
 
 /// A saved run: a scenario, a seed and the expected verdict.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -64,6 +66,8 @@ pub struct Case {
     pub origin: Option<CaseOrigin>,
     /// The share of other seeds that had the case's failure, if it has been measured.
     pub failure_rate: Option<FailureRate>,
+    /// The conditions under which a seed can show the bug.
+    pub needs: Needs,
     /// The settings and faults of the run that the case was shrunk from.
     pub full_run: Option<Scenario>,
     /// The origin as it was when the case was saved, which later changes to that scenario leave intact.
@@ -118,12 +122,13 @@ pub struct FailureRate {
     /// The fewest faults and scripted operations that took place in a seed that failed. A run with
     /// fewer has not tested the case, so its pass is no evidence of a fix.
     pub actions: u64,
-    /// The settings, kinds of fault or event, and IDs of faults that the system didn't support when
-    /// the rate was measured. The bug doesn't need these. `None` in a format before 1.4.
-    pub unsupported: Option<BTreeSet<String>>,
-    /// The assertion or the keys that the workload used in the runs that failed, such as `key lease`. A
-    /// run with none of them has a different workload.
-    pub exercised: BTreeSet<String>,
+    /// The number of `seeds` that passed without the [coverage](crate::FeatureKind::Coverage) that the
+    /// case needs. Such seeds don't count in a verification, so each of the others is worth more.
+    pub uncovered: u64,
+    /// The cost of all the `seeds` in events, if it is known.
+    pub events: Option<u64>,
+    /// Whether `failed` may include the failures of another bug, so that the rate may be far too high.
+    pub is_mixed: bool,
 }
 
 impl FailureRate {
@@ -214,6 +219,7 @@ impl Case {
         Case {
             title,
             required_checks: Vec::new(),
+            needs: derive_needs(&scenario, None),
             scenario,
             seed,
             origin: None,
@@ -270,24 +276,10 @@ impl Case {
             }
             write_key(&mut out, "origin", &origin);
         }
-        if let Some(FailureRate { of, failed, seeds, actions, unsupported, exercised }) =
-            &self.failure_rate
-        {
-            let mut rate = serde_json::json!({ "failed": failed, "seeds": seeds });
-            if let Some(guard) = of {
-                rate["of"] = guard.name().into();
-            }
-            if *actions > 0 {
-                rate["actions"] = (*actions).into();
-            }
-            if let Some(unsupported) = unsupported {
-                rate["unsupported"] = unsupported.iter().map(String::as_str).collect();
-            }
-            if !exercised.is_empty() {
-                rate["exercised"] = exercised.iter().map(String::as_str).collect();
-            }
-            write_key(&mut out, "failure-rate", &rate);
+        if let Some(rate) = &self.failure_rate {
+            write_key(&mut out, "failure-rate", &rate_document(rate));
         }
+        write_key(&mut out, "needs", &self.needs.document());
         if let Some(recorded) = &self.recorded {
             write_key(&mut out, "recorded", &recorded_document(recorded));
         }
@@ -374,6 +366,22 @@ fn write_scenario(out: &mut String, prefix: &str, scenario: &Scenario, document:
             write_table_array(out, &format!("{prefix}{key}"), entries);
         }
     }
+}
+
+fn rate_document(rate: &FailureRate) -> Value {
+    let FailureRate { of, failed, seeds, actions, uncovered, events, is_mixed } = *rate;
+    let mut document = serde_json::json!({ "failed": failed, "seeds": seeds });
+    if let Some(guard) = of {
+        document["of"] = guard.name().into();
+    }
+    let counts = [("actions", actions), ("uncovered", uncovered), ("events", events.unwrap_or(0))];
+    for (key, count) in counts.into_iter().filter(|(_, count)| *count > 0) {
+        document[key] = count.into();
+    }
+    if is_mixed {
+        document["mixed"] = true.into();
+    }
+    document
 }
 
 fn recorded_document(recorded: &CaseRecording) -> Value {

@@ -22,9 +22,8 @@ use crate::syntax::source::Node;
 pub struct Expectation {
     /// Whether each of the `signatures` must occur in some run.
     pub must_fail: bool,
-    /// The failures that the test is about. Any signature of the
-    /// [same failure](SignaturePattern::same_failure) counts. If the test must pass, these are the
-    /// failures that it had before its bug was fixed.
+    /// The failures that the test is about. If the test must pass, these are the failures that it had
+    /// before its bug was fixed.
     pub signatures: Vec<SignaturePattern>,
     /// The wording that a failure must also have, if its message quotes the system under test.
     pub wording: Option<Wording>,
@@ -38,11 +37,18 @@ impl Expectation {
         Expectation { must_fail: true, signatures, wording: violation.wording() }
     }
 
-    /// Returns `true` if a violation with this `signature` and `message` is one of the failures that
-    /// the test is about, whether that must occur or has been fixed.
+    /// Returns `true` if a violation with this `signature` and `message` has the identity of a failure
+    /// that the test is about, whether that must occur or has been fixed.
     #[must_use]
     pub fn is_about(&self, signature: &Signature, message: &str) -> bool {
-        self.signatures.iter().any(|pattern| pattern.same_failure().matches(signature))
+        self.signatures.iter().any(|pattern| pattern.matches(signature))
+            && self.has_wording_of(signature, message)
+    }
+
+    /// Returns `true` if a violation is no surprise in a test that must fail, because it
+    /// may be a symptom of one of its failures.
+    pub(crate) fn allows(&self, Violation { signature, message, .. }: &Violation) -> bool {
+        self.signatures.iter().any(|pattern| may_show_as(pattern, signature))
             && self.has_wording_of(signature, message)
     }
 
@@ -56,7 +62,7 @@ impl Expectation {
     /// Returns `true` if `pattern` could match one of the failures that the test is about.
     #[must_use]
     pub fn overlaps(&self, pattern: &SignaturePattern) -> bool {
-        self.signatures.iter().any(|bug| pattern.same_failure().covers(bug) || bug.covers(pattern))
+        self.signatures.iter().any(|bug| pattern.covers(bug) || bug.covers(pattern))
     }
 
     /// Returns the check that the first signature belongs to.
@@ -70,6 +76,17 @@ impl Expectation {
     pub fn verdict(&self) -> &'static str {
         if self.must_fail { "fail" } else { "pass" }
     }
+}
+
+/// Returns `true` if a `failure` can have this `signature`.
+///
+/// A write that a key has lost shows as a stale read or as a lost update, depending only on the next
+/// operation. A scenario that provokes one therefore needn't list them all. A table's rows have no such
+/// operations, so a signature with a location only stands for itself.
+pub(crate) fn may_show_as(failure: &SignaturePattern, signature: &Signature) -> bool {
+    let is_about_keys =
+        failure.location().is_none() && signature.kind() == signature.detailed_kind();
+    failure.matches(signature) || is_about_keys && failure.same_failure().matches(signature)
 }
 
 /// Formats the expectation as `pass`, or as in `fail linearizable/stale-read`.

@@ -166,7 +166,7 @@ impl<'a> Judge<'a> {
         }
 
         let expect = &self.scenario.expect;
-        if expect.must_fail && expect.is_about(&violation.signature, &violation.message) {
+        if expect.must_fail && expect.allows(violation) {
             return Status::Expected;
         }
         Status::New

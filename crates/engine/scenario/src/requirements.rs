@@ -8,6 +8,7 @@ use std::fmt;
 use squall_trace::{CheckId, CoveragePoint, Signature, SignaturePattern, Tally};
 
 use crate::case::Case;
+use crate::expect::may_show_as;
 use crate::scenario::Scenario;
 
 /// The results of one or more runs, as far as expectations refer to them.
@@ -40,7 +41,7 @@ impl Evidence {
     pub fn meets(&self, requirement: &Requirement) -> bool {
         match requirement {
             Requirement::Failure(pattern) => {
-                self.signatures.iter().any(|signature| pattern.same_failure().matches(signature))
+                self.signatures.iter().any(|signature| may_show_as(pattern, signature))
             }
             Requirement::Coverage(point) => self.coverage.contains(point),
             Requirement::Check(name) => self.checks.get(name) == Some(&true),
@@ -59,7 +60,7 @@ impl Evidence {
 /// A condition that at least one of the runs must meet.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Requirement {
-    /// A violation occurs that is the [same failure](SignaturePattern::same_failure) as the pattern.
+    /// A violation occurs that matches the pattern. Any anomaly of a key stands for the others.
     Failure(SignaturePattern),
     /// The coverage point is reached.
     Coverage(CoveragePoint),

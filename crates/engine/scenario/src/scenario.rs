@@ -98,20 +98,36 @@ impl Scenario {
         self.known_failures.extend(entries);
     }
 
-    /// Adds known failures, but not for the bug in [`expect`](Self::expect), which says itself whether
-    /// that may occur.
+    /// Adds a team's list of known failures to a test that is about the bug in [`expect`](Self::expect).
+    ///
+    /// An entry that can't match that bug always applies. One that can needs evidence which tells its
+    /// own bug apart. Otherwise, a forgotten entry would excuse the very bug that a regression test guards
+    /// against. A bug that must occur is never excused, since the list most likely has an entry for it.
     #[doc(hidden)]
     pub fn add_other_bugs(&mut self, mut entries: Vec<KnownFailure>) {
-        let overlaps =
-            |entry: &KnownFailure| entry.signatures.iter().any(|known| self.expect.overlaps(known));
-        match self.expect.wording.as_ref().map(wording_filter) {
-            None => entries.retain(|entry| !overlaps(entry)),
-            Some(own_bug) => {
-                for entry in entries.iter_mut().filter(|entry| overlaps(entry)) {
-                    entry.absent.push(own_bug.clone());
-                }
+        let expect = &self.expect;
+        entries.retain_mut(|entry| {
+            if !entry.signatures.iter().any(|known| expect.overlaps(known)) {
+                return true;
             }
-        }
+
+            // The wording of the bug itself is no evidence.
+            let mut wordings = entry.events.iter().map(Query::wording);
+            let has_evidence = wordings
+                .any(|text| text.is_none() || text != expect.wording.as_ref())
+                || !entry.earlier.is_empty() && !entry.is_broad();
+
+            match &expect.wording {
+                _ if has_evidence && !expect.must_fail => {}
+                Some(wording) => entry.absent.push(wording_filter(wording)),
+                None if has_evidence => {
+                    let texts = expect.signatures.iter().map(|bug| format!("k:check \"{bug}\""));
+                    entry.absent.extend(texts.filter_map(|text| Query::parse(&text).ok()));
+                }
+                None => return false,
+            }
+            true
+        });
         self.add_known_failures(entries);
     }
 
@@ -124,13 +140,15 @@ impl Scenario {
 
         let mut has_grown = false;
         for violation in violations {
-            if violation.status.known_as().is_some()
-                || self.expect.is_about(&violation.signature, &violation.message)
-            {
+            if violation.status.known_as().is_some() || self.expect.allows(violation) {
                 continue;
             }
 
-            let signatures = vec![violation.signature.same_failure()];
+            // The entry covers the failure's other symptoms too, unless that would include the bug.
+            let mut signatures = vec![violation.signature.same_failure()];
+            if self.expect.overlaps(&signatures[0]) {
+                signatures = vec![violation.signature.clone().into()];
+            }
             let events = Vec::from_iter(violation.wording().as_ref().map(wording_filter));
             let mut listed = self.known_failures.iter().filter(|entry| entry.is_seen_with_bug());
             if listed.any(|entry| entry.signatures == signatures && entry.events == events) {

@@ -19,6 +19,7 @@ use crate::faults::{
     LinkOptions, endpoint_schemas, fault_schema, scheduling_definitions, swarm_schema,
 };
 use crate::known_failures::KnownFailure;
+use crate::needs::Needs;
 use crate::parse::draw::DRAW_SECTIONS;
 use crate::scenario::{ClusterOptions, DiskOptions, FaultLimits, Limits};
 use crate::syntax::codec::{Section as _, ValueCodec};
@@ -147,11 +148,15 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
         /// The fewest faults and scripted operations that took place in a seed that failed. A seed
         /// with fewer doesn't count toward a fix.
         "actions": int(0, MAX_INT_OPTION),
-        /// The settings and faults of the case that the system didn't support during the measurement.
-        /// If it no longer supports another, no seed counts toward a fix.
+        /// The number of those seeds that passed without the `needs.coverage` of the case.
+        "uncovered": int(0, MAX_INT_OPTION),
+        /// The cost of those seeds, in events.
+        "events": int(1, MAX_INT_OPTION),
+        /// Whether `failed` may include the failures of another bug. The case then can't pass.
+        "mixed": flag(),
+        /// Only formats before 1.7 have this key, which is now `needs.except`.
         "unsupported": list(text()),
-        /// The assertion or the keys that the workload used in the runs that failed. A seed with none of
-        /// them doesn't count toward a fix.
+        /// Only format 1.6 has this key, which is now `needs.assertions` and `needs.keys`.
         "exercised": list(text()),
         /// Ignored. Only formats before 1.4 have this key.
         "exemptions": one_or_more(text()),
@@ -173,7 +178,7 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
         "events": int(0, MAX_INT_OPTION),
     };
     let case_properties = properties! {
-        /// The version of the case format: "1.6".
+        /// The version of the case format: "1.7".
         "squall-case": matching("^1\\.[0-9]+$"),
         /// A one-sentence summary of the behavior that the case demonstrates.
         "title": text(),
@@ -184,6 +189,8 @@ pub fn case_schema(options: &[OptionSpec]) -> Value {
         /// The share of other seeds that failed while the bug was present. It determines how many
         /// seeds verify the case.
         "failure-rate": table(&["failed", "seeds"], failure_rate),
+        /// The features of the runs that had the bug. A seed that lacks one doesn't count toward a fix.
+        "needs": Needs::schema(),
         /// The settings and faults of the run that the case was shrunk from, as a scenario.
         "full-run": json!({ "type": "object" }),
         /// The scenario that the case came from, as it was then.

@@ -42,7 +42,7 @@ pub(crate) struct ViolationArgs {
 #[derive(Clone, Copy, Debug, Args)]
 pub(crate) struct GuardArgs {
     /// The most events to simulate with other seeds of a case, such as 500k or 100M. [default: 8M, or
-    /// 500k for a server or a subprocess]
+    /// 500k for a server, a subprocess or an unoptimized build]
     #[arg(long, value_name = "N", value_parser = guard::parse_event_count)]
     pub(crate) max_events: Option<u64>,
 }

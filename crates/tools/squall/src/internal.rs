@@ -8,6 +8,7 @@ pub(crate) mod client_faults;
 pub mod guard;
 pub mod logging;
 pub mod lookup;
+pub(crate) mod needs;
 pub mod planned_run;
 pub mod recording;
 pub mod seed;

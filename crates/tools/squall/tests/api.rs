@@ -243,7 +243,7 @@ fn case_file_finds_a_bug_that_moved_to_another_seed() {
     // Seed 4 has no write, so it passes even if writes are lost.
     let case = |verdict: &str| {
         let text = format!(
-            "squall-case = '1.2'\ntitle = 'Writes are lost.'\nseed = 4\n\
+            "squall-case = '1.7'\ntitle = 'Writes are lost.'\nseed = 4\n\
              expect = {{ verdict = '{verdict}', signatures = ['linearizable/lost-update'] }}\n\
              failure-rate = {{ failed = 10, seeds = 20 }}\n\
              cluster = {{ nodes = 1, clients = 1 }}\nlimits.duration = '100ms'\n\

@@ -3,11 +3,12 @@
 use squall_system::options::MAX_INT_OPTION;
 
 use super::draw::{draws, restrict_to_overrides};
-use super::migration::migrate_case;
+use super::migration::{complete_record, migrate_case};
 use super::sections::{TOP_KEYS, scenario};
 use super::{decode_text, finish, overrides, parse_tree};
 use crate::case::{CASE_VERSION, Case, CaseOrigin, CaseRecording, FailureRate, GuardKind};
 use crate::diagnostic::{Diagnostic, Diagnostics};
+use crate::needs::Needs;
 use crate::scenario::Scenario;
 use crate::syntax::reader::{Reader, Table};
 use crate::syntax::source::{Field, Node, Value};
@@ -22,6 +23,7 @@ pub(crate) const CASE_KEYS: &[&str] = &[
     "seed",
     "origin",
     "failure-rate",
+    "needs",
     "recorded",
     "full-run",
     "origin-copy",
@@ -95,6 +97,7 @@ fn case(
     let seed = reader.required(top, "seed", Reader::seed);
     let origin = reader.optional(top, "origin", origin);
     let failure_rate = reader.optional(top, "failure-rate", failure_rate);
+    let needs = reader.optional(top, "needs", Needs::read).unwrap_or_default();
     let recorded = reader.optional(top, "recorded", recorded);
 
     let mut tree = scenario_tree(root, top)?;
@@ -120,17 +123,20 @@ fn case(
     let origin_copy =
         top.get("origin-copy").and_then(|node| guard(reader, node, overrides, &scenario));
 
-    Some(Case {
+    let mut case = Case {
         title: title?,
         required_checks,
         scenario,
         seed: seed?,
         origin,
         failure_rate,
+        needs,
         full_run,
         origin_copy,
         recorded,
-    })
+    };
+    complete_record(&mut case, reader, root);
+    Some(case)
 }
 
 /// Parses `[full-run]` or `[origin-copy]`, which take some of their keys from the `case`.
@@ -251,20 +257,25 @@ fn origin_override(reader: &mut Reader, node: &Node) -> Option<(String, String)>
 }
 
 fn failure_rate(reader: &mut Reader, node: &Node) -> Option<FailureRate> {
-    // Formats before 1.4 have `exemptions`, which says nothing about a seed.
-    let keys = ["of", "failed", "seeds", "actions", "unsupported", "exercised", "exemptions"];
+    // The second list has the keys of formats before 1.7, which are left to the migration.
+    let keys = ["of", "failed", "seeds", "actions", "uncovered", "events", "mixed"];
+    let keys = [&keys[..], &["unsupported", "exercised", "exemptions"]].concat();
     let table = reader.table(node, "`failure-rate`", &keys);
     let guards = GuardKind::ALL.map(|guard| (guard.name(), guard));
     let of = reader.optional(table, "of", |r, n| r.keyword(n, "guard", &guards));
     let seeds = reader.required(table, "seeds", |r, n| r.int(n, 1..=MAX_INT_OPTION))?;
     let failed = reader.required(table, "failed", |r, n| r.int(n, 0..=seeds))?;
     let actions = reader.optional(table, "actions", |r, n| r.int(n, 0..=MAX_INT_OPTION));
-
-    let unsupported = reader.optional(table, "unsupported", |r, n| r.list(n, Reader::nonempty));
-    let unsupported = unsupported.map(|names| names.into_iter().collect());
-    let exercised = reader.optional(table, "exercised", |r, n| r.list(n, Reader::nonempty));
-    let exercised = exercised.into_iter().flatten().collect();
-    Some(FailureRate { of, failed, seeds, actions: actions.unwrap_or(0), unsupported, exercised })
+    let uncovered = reader.optional(table, "uncovered", |r, n| r.int(n, 0..=seeds - failed));
+    Some(FailureRate {
+        of,
+        failed,
+        seeds,
+        actions: actions.unwrap_or(0),
+        uncovered: uncovered.unwrap_or(0),
+        events: reader.optional(table, "events", |r, n| r.int(n, 1..=i64::MAX.unsigned_abs())),
+        is_mixed: reader.optional(table, "mixed", Reader::flag).unwrap_or(false),
+    })
 }
 
 fn recorded(reader: &mut Reader, node: &Node) -> Option<CaseRecording> {

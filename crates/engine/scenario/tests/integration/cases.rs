@@ -142,3 +142,30 @@ fn format_1_1_is_read_with_its_own_keys() {
     assert_eq!(parse(&old).unwrap(), parse(&new).unwrap());
     assert!(parse(&old.replace("1.1", "1.2")).is_err());
 }
+
+#[test]
+fn every_earlier_format_gets_its_needs_and_keeps_them() {
+    let body = "title = 'x'\nseed = 1\nsut = 'server:a.toml'\norigin.scenario = 's'
+        fault = [{ id = 'c', crash = { at = '1s', for = '1s', node = 'n1' } },
+                 { id = 'p', pause = { at = '1s', for = '1s', node = 'n1' } }]";
+    let listed = ", unsupported = ['p']";
+    for (minor, bug, more, needs, is_mixed) in [
+        (1, "sut/halt", "", r#"{ except = ["*", "p"] }"#, true),
+        (2, "apply-order/gap", "", r#"{ events = ["recovered"], except = ["*", "p"] }"#, false),
+        (3, "sut/assertion#error", "", r#"{ assertions = ["error"], except = ["*", "p"] }"#, true),
+        (4, "sut/halt", listed, r#"{ except = ["p"] }"#, false),
+        (5, "durability/row-lost#users", listed, r#"{ except = ["p"], tables = ["users"] }"#, true),
+        (6, "sut/panic", ", unsupported = [], exercised = ['key a']", r#"{ keys = ["a"] }"#, false),
+    ] {
+        let old = format!(
+            "squall-case = '1.{minor}'\nexpect = {{ verdict = 'pass', signatures = ['{bug}'] }}
+            failure-rate = {{ failed = 5, seeds = 5{more} }}\n{body}"
+        );
+        let case = parse_case("x.case.toml", &old, &[]).unwrap();
+        assert_eq!(case.failure_rate.as_ref().unwrap().is_mixed, is_mixed, "1.{minor}");
+
+        let new = case.to_toml();
+        assert!(new.contains(&format!("\nneeds = {needs}\n")), "{new}");
+        assert_eq!(parse_case("x.case.toml", &new, &[]).unwrap(), case);
+    }
+}

@@ -35,6 +35,7 @@ use crate::args::{GuardArgs, OutputArgs};
 use crate::context::Context;
 use crate::execution::breakpoint::Breakpoint;
 use crate::execution::case;
+use crate::execution::case::DIVERGED_TRACE;
 use crate::execution::logs::{self, LogArgs};
 use crate::execution::{record, rerun};
 use crate::input::find;
@@ -44,10 +45,6 @@ use crate::input::traces::{self, RecordedRun, ReplayResult};
 use crate::printing::output::{self, Color, CommandError, Format, Style, detail};
 use crate::printing::{format, invocation};
 use crate::storage::saved_runs;
-
-/// The trace of the latest replay that has diverged, or of the other seed that has failed in its
-/// place. It is not a saved run, so `latest` stays.
-const DIVERGED_TRACE: &str = ".squall/diverged.jsonl.zst";
 
 /// Arguments of `squall replay`.
 #[derive(Debug, ClapArgs)]
@@ -260,9 +257,9 @@ fn print_replay(
         }
         json.reproduce = Some(reproduce);
     }
-    if let Some(advice) = verified
-        .and_then(|result| case::advise_on_other_failure(&result, &json, Some(DIVERGED_TRACE)))
-    {
+    if let Some(advice) = verified.and_then(|result| {
+        case::advise_on_other_failure(None, &result, &json, Some(DIVERGED_TRACE))
+    }) {
         text.extend(advice.iter().map(|line| format!("  {line}\n")));
     }
 

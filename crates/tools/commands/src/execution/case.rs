@@ -27,9 +27,13 @@ use crate::args::GuardArgs;
 use crate::context::Context;
 use crate::execution::{record, rerun};
 use crate::input::{find, project};
-use crate::printing::invocation;
 use crate::printing::output::CommandError;
+use crate::printing::{invocation, progress};
 use crate::storage::sweep_origin::swept_origin;
+
+/// The trace of the latest replay that has diverged, or of the other seed that has failed in its
+/// place. It is not a saved run, so `latest` stays.
+pub(crate) const DIVERGED_TRACE: &str = ".squall/diverged.jsonl.zst";
 
 /// Runs a case, repeats it in a fresh process to check determinism, and compares the verdict with
 /// the expected one.
@@ -71,8 +75,19 @@ pub(crate) fn verify(
     args: GuardArgs,
     context: &Context,
 ) -> CaseResult {
-    let budget = Budget::new(saved, args.max_events);
+    let budget = budget(saved, args.max_events);
     result.verify(case, saved, budget, &|origin| load_origin(origin, context))
+}
+
+/// Returns a budget of `max_events` for the other seeds of a case, which shows their progress.
+pub(crate) fn budget(saved: &PlannedRun, max_events: Option<u64>) -> Budget {
+    let on_progress = |spent: u64, limit: u64| {
+        let percent = (spent.saturating_mul(100) / limit.max(1)).min(100);
+        progress::report(format!("running other seeds: {percent}% of --max-events used"));
+    };
+    let mut budget = Budget::new(saved, max_events);
+    budget.on_progress = on_progress;
+    budget
 }
 
 /// Measures the guards of a case that was made from the file `source`; see [`guard::measure`].
@@ -195,11 +210,15 @@ pub(crate) fn list_other_failures(case: &mut Case, sut: &Sut, mut report: RunRep
     report
 }
 
-/// Removes the known failures that the run of a new case doesn't have.
+/// Removes the known failures that the run of a new case doesn't have. Those that could match its bug
+/// stay, or else their failures would count toward its rate.
 pub(crate) fn drop_unused_known_failures(case: &mut Case, report: &RunReport) {
     let violations = report.verdict.violations().iter();
     let used: BTreeSet<&str> = violations.filter_map(|found| found.status.known_as()).collect();
-    case.scenario.known_failures.retain(|entry| used.contains(&*entry.name));
+    let Scenario { known_failures, expect, .. } = &mut case.scenario;
+    known_failures.retain(|entry| {
+        used.contains(&*entry.name) || entry.signatures.iter().any(|known| expect.overlaps(known))
+    });
 }
 
 #[cfg(test)]
@@ -238,7 +257,8 @@ mod tests {
         let stall = fail("liveness/no-leader");
         for (expect, verdict, expected) in [
             (&stale, failure(&["sut/halted", stale_read]), TestVerdict::Pass),
-            (&stale, failure(&["linearizable/lost-update"]), TestVerdict::Pass),
+            (&stale, failure(&["linearizable/lost-update"]), TestVerdict::Untested),
+            (&stale, failure(&[stale_read, "durability/row-lost#users"]), TestVerdict::Fail),
             (&stale, failure(&["durability/lost", stale_read]), TestVerdict::Pass),
             (&fail("liveness/*"), failure(&["liveness/no-commit"]), TestVerdict::Pass),
             (&stall, failure(&["liveness/no-commit"]), TestVerdict::Fail),

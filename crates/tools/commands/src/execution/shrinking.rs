@@ -4,7 +4,6 @@
 //! interrupted search loses little. The final case is verified in a fresh process, and then
 //! its [guards](squall::internal::guard) are measured.
 
-use std::io::IsTerminal;
 use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant};
 
@@ -273,10 +272,10 @@ pub(crate) fn shrink_and_save(
     // The measurement has events of its own, because the search may have used up its limit.
     let deadline = search_limits.wall / 100 * MEASUREMENT_END_PERCENT;
     let keep_going = || !signals.received() && started.elapsed() < deadline;
-    let mut budget = Budget::new(&run, None);
+    let mut budget = if quiet { Budget::new(&run, None) } else { case::budget(&run, None) };
     budget.events = budget.events.min(limits.events.max(guard::SLOW_BUDGET));
-    let sample = case::measure(&mut case, &run, source, budget, &keep_going, context);
-    let warning = sample.and_then(|sample| case::warn_if_too_rare(sample, &run, &path));
+    case::measure(&mut case, &run, source, budget, &keep_going, context);
+    let warning = case::warn_if_too_rare(&case, &run, &path);
 
     let text = write(&path, &case, &shrunk.timing_notes)?;
 
@@ -328,7 +327,6 @@ fn search(
 ) -> Result<ShrinkResult, CommandError> {
     let started = Instant::now();
 
-    let mut shown = started;
     let mut written = started;
     let mut has_checkpoint = false;
     let mut write_error = None;
@@ -344,7 +342,7 @@ fn search(
                 wall: time_limit.saturating_sub(started.elapsed()),
                 ..limits
             };
-            show_progress(progress_line(progress.size, progress.runs, left, limits), &mut shown);
+            progress::report(progress_line(progress.size, progress.runs, left, limits));
         }
 
         // A sweep's budget may end the process before a slow system has had any smaller run.
@@ -439,7 +437,9 @@ fn failure_of_case(source: &Path, context: &Context) -> Result<FailingRun, Comma
 
     // Shrink a new violation if the case has gained one, and otherwise the one that it expects.
     let report = run.run_to_verdict();
-    let violation = report.verdict.violations().first().filter(|_| has_bug(&case, &report));
+    let violations = report.verdict.violations();
+    let is_expected = violations.iter().any(|found| found.status == Status::Expected);
+    let violation = violations.first().filter(|_| is_expected || has_bug(&case, &report));
     let Some(signature) = violation.map(|found| found.signature.clone()) else {
         return Err(not_reproduced_error(expected, &case::verdict_label(&report)));
     };
@@ -615,18 +615,6 @@ fn save_other_failures(
     }
 
     Ok(written)
-}
-
-/// Shows shrinking progress on stderr: a status line on a terminal, or a line every 10 s otherwise.
-fn show_progress(line: String, shown: &mut Instant) {
-    const LINE_INTERVAL: Duration = Duration::from_secs(10);
-
-    if std::io::stderr().is_terminal() {
-        progress::show(line);
-    } else if shown.elapsed() >= LINE_INTERVAL {
-        *shown = Instant::now();
-        output::eprint_line(&format!("          {line}"));
-    }
 }
 
 /// Describes the smallest run so far, and the part of the `total` limits that is `left`. Of the

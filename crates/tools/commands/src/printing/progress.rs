@@ -2,7 +2,7 @@
 //!
 //! A command that runs for more than two seconds shows its progress in a status line on the
 //! terminal until it prints a result. The same text is included in the message for an interrupt.
-//! `shrink` provides its own text, and sweeps draw a progress bar instead.
+//! Shrinking and the seeds of a case provide their own text, and sweeps draw a progress bar instead.
 
 use std::io::{self, IsTerminal, Write};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
@@ -13,6 +13,7 @@ use std::time::{Duration, Instant};
 use squall_trace::Event;
 
 use crate::printing::format::{self, TEXT_COLUMN};
+use crate::printing::output;
 
 /// The width of the status line's text, in columns.
 const STATUS_WIDTH: usize = 68;
@@ -120,6 +121,25 @@ static TEXT: Mutex<Option<String>> = Mutex::new(None);
 pub(crate) fn show(text: String) {
     *TEXT.lock().unwrap_or_else(PoisonError::into_inner) = Some(text);
     IS_FINISHED.store(false, Ordering::Relaxed);
+}
+
+/// Shows `text` in the status line. Without a terminal, prints it as a line every few seconds instead.
+pub(crate) fn report(text: String) {
+    const LINE_INTERVAL: Duration = Duration::from_secs(5);
+    static PRINTED_AT: Mutex<Option<Instant>> = Mutex::new(None);
+
+    if is_silenced() {
+        return;
+    }
+    if io::stderr().is_terminal() {
+        return show(text);
+    }
+
+    let mut printed_at = PRINTED_AT.lock().unwrap_or_else(PoisonError::into_inner);
+    if printed_at.get_or_insert_with(Instant::now).elapsed() >= LINE_INTERVAL {
+        *printed_at = Some(Instant::now());
+        output::eprint_line(&format!("{:TEXT_COLUMN$}{text}", ""));
+    }
 }
 
 /// Starts the thread that draws the status line, if stderr is a terminal.

@@ -12,7 +12,7 @@ use squall_trace::Violation;
 use super::{MAX_EVENTS_VARIABLE, Selection, orphans, printable};
 use crate::internal::guard::{self, Budget};
 use crate::internal::planned_run::PlannedRun;
-use crate::internal::verification::{Outcome, has_bug};
+use crate::internal::verification::{Outcome, has_bug, may_be_moved_panic};
 use crate::internal::{lookup, recording};
 use crate::{Error, Scenario, Simulation, SimulationReport, Sut};
 
@@ -70,7 +70,7 @@ fn check_corpus(sut: &Sut, selection: &Selection) -> Result<(), String> {
             continue;
         };
         match failure.outcome {
-            Some(Outcome::TooFewSeeds | Outcome::BlindGuard(_)) => announce(&failure.message),
+            Some(outcome) if outcome.has_weak_guard() => announce(&failure.message),
             _ => return Err(failure.message),
         }
     }
@@ -140,7 +140,10 @@ impl Simulation {
         }
 
         let mut saved = load_cases(&self.sut, &directory, |_| {}).unwrap_or_default();
-        saved.retain(|(_, case)| may_be_about(case, violation));
+        saved.retain(|(_, case)| {
+            case.scenario.expect.is_about(&violation.signature, &violation.message)
+                || may_be_moved_panic(case, violation)
+        });
         let has_same_seed = saved.iter().any(|(_, case)| case.seed == report.seed());
         if has_same_seed || !saved.is_empty() && !have_passed {
             return String::new();
@@ -201,19 +204,14 @@ impl Simulation {
         }
 
         let budget = Budget::new(&saved, Some(selection.max_events));
-        let sample =
-            guard::measure(&mut case, &saved, budget, None, &|_| Err(String::new()), &|| true);
-        let worth = match (
-            sample.and_then(|sample| sample.needed_events(budget)),
-            &case.failure_rate,
-        ) {
-            (Some(events), _) => format!(
-                "It is UNTESTED, because no other seed has failed. To measure for longer, delete it \
-                 and rerun with {MAX_EVENTS_VARIABLE}={}.",
-                guard::format_event_count(events)
+        guard::measure(&mut case, &saved, budget, None, &|_| Err(String::new()), &|| true);
+        let Some(rate) = &case.failure_rate else { return Ok((case, String::new())) };
+        let worth = match budget.needed_for(rate).map(guard::format_event_count) {
+            Some(events) => format!(
+                "It may be UNTESTED, because the bug only occurs with {rate}. To measure for longer, \
+                 delete it and rerun with {MAX_EVENTS_VARIABLE}={events}."
             ),
-            (None, Some(rate)) => format!("The bug also occurs with {rate}."),
-            (None, None) => String::new(),
+            None => format!("The bug also occurs with {rate}."),
         };
         Ok((case, worth))
     }
@@ -234,15 +232,6 @@ impl Selection {
     fn name_of(&self, path: &Path) -> String {
         path.strip_prefix(self.root()).unwrap_or(path).display().to_string()
     }
-}
-
-/// Returns `true` if `violation` may be the bug of `case`. Any edit can move a panic to another line.
-fn may_be_about(case: &Case, violation: &Violation) -> bool {
-    let Violation { signature, message, .. } = violation;
-    let expect = &case.scenario.expect;
-    let mut panics = expect.signatures.iter().filter_map(|bug| bug.panic_on_any_line());
-    expect.is_about(signature, message)
-        || panics.any(|panic| panic.matches(signature)) && expect.has_wording_of(signature, message)
 }
 
 /// Names the directories whose cases no test runs.

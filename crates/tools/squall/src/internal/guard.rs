@@ -8,18 +8,14 @@
 //!
 //! All costs are in events, so that every machine makes the same choice.
 
-use std::collections::BTreeSet;
-
 use squall_scenario::{
     Case, CaseOrigin, Expectation, FailureRate, GuardKind, KnownFailure, Scenario,
 };
-use squall_simulator::{EffectivePlan, RunReport, UnsupportedFeature, shrink};
-use squall_system::{RaftEventKinds, RestartContract};
-use squall_trace::text::format_bytes;
-use squall_trace::{CheckCategory, CheckId, FaultKind, SignaturePattern};
+use squall_simulator::{RunReport, shrink};
+use squall_trace::CheckId;
 
-use crate::Sut;
 use crate::internal::lookup::ScenarioFile;
+use crate::internal::needs::Observations;
 use crate::internal::planned_run::PlannedRun;
 use crate::internal::verification::has_bug;
 
@@ -27,29 +23,18 @@ use crate::internal::verification::has_bug;
 /// pass by luck less than once in a hundred times.
 pub const EXPECTED_FAILURES: u64 = 5;
 
+/// The fewest expected failures with which a case passes if its budget runs out. A bug then slips through
+/// about once in twenty times.
+pub const MIN_EXPECTED_FAILURES: u64 = 3;
+
 /// The default budget of a system that runs in this process, in events.
 const FAST_BUDGET: u64 = 8_000_000;
 
-/// The default budget of a test, which is unoptimized, and of a system whose nodes are other programs.
+/// The default budget of a test, of an unoptimized build, and of a system whose nodes are other programs.
 pub const SLOW_BUDGET: u64 = 500_000;
 
 /// The scenario that stands in for an origin that can't be found.
 pub(crate) const DEFAULT_ORIGIN: &str = "swarm";
-
-/// The name under which the power failure at the end of a run is [`Unsupported`].
-pub(crate) const FINAL_POWER_FAILURE: &str = "limits.final-power-failure";
-
-/// The name under which a server's whole stream of Raft events is [`Unsupported`].
-pub(crate) const RAFT_EVENTS: &str = "raft-events";
-
-/// The words before the line in the message about a server's forbidden line.
-pub(crate) const FORBIDDEN_LINE: &str = "it logged a forbidden line";
-
-/// The start of the message about a server's failed test program.
-pub(crate) const FAILED_PROGRAM: &str = "a program of the operator";
-
-/// The start of the message about a failure that a workload has reported.
-pub(crate) const FAILED_WORKLOAD: &str = "the workload failed";
 
 /// A function that reads the scenario of an origin.
 pub type LoadOrigin<'a> = &'a dyn Fn(&CaseOrigin) -> Result<Scenario, String>;
@@ -63,6 +48,8 @@ pub struct Budget {
     min_seed_events: u64,
     /// Whether a seed takes seconds.
     pub is_server: bool,
+    /// The function that is told the events spent and their limit, after each seed.
+    pub on_progress: fn(u64, u64),
 }
 
 impl Budget {
@@ -74,9 +61,11 @@ impl Budget {
         let (default, min_seed_events) = match (is_server, is_subprocess) {
             (true, _) => (SLOW_BUDGET, 10_000),
             (false, true) => (SLOW_BUDGET, 5_000),
+            (false, false) if env!("SQUALL_OPT_LEVEL") == "0" => (SLOW_BUDGET, 1_000),
             (false, false) => (FAST_BUDGET, 1_000),
         };
-        Budget { events: events.unwrap_or(default), min_seed_events, is_server }
+        let events = events.unwrap_or(default);
+        Budget { events, min_seed_events, is_server, on_progress: |_, _| {} }
     }
 
     pub(crate) fn cost(&self, report: &RunReport) -> u64 {
@@ -87,6 +76,21 @@ impl Budget {
     pub fn enough_failures(&self) -> u64 {
         if self.is_server { EXPECTED_FAILURES } else { 2 * EXPECTED_FAILURES }
     }
+
+    /// Returns a larger budget to suggest, if this one may be too small to verify a case with this `rate`.
+    pub fn needed_for(&self, rate: &FailureRate) -> Option<u64> {
+        // Some seeds won't count, so there must be room for one more failure than the minimum.
+        let needed = needed_events(rate)?;
+        let is_enough = needed / EXPECTED_FAILURES <= self.events / (MIN_EXPECTED_FAILURES + 1);
+        (rate.failed == 0 || !is_enough).then_some(needed.max(self.events))
+    }
+}
+
+/// Returns the budget in which a bug with this `rate` should cause enough failures, if the cost of its
+/// seeds is known. If none of them has failed, that is at least ten times their cost.
+pub fn needed_events(rate: &FailureRate) -> Option<u64> {
+    let per_failure = rate.events?.checked_div(rate.failed).unwrap_or(2 * rate.events?);
+    Some(per_failure.saturating_mul(EXPECTED_FAILURES))
 }
 
 /// Parses a number of events, with an optional suffix for thousands or millions.
@@ -108,7 +112,7 @@ pub(crate) struct Guard {
     pub(crate) kind: GuardKind,
     scenario: Scenario,
     /// The origin, if the scenario was read by its name and not from the case.
-    pub(crate) named: Option<CaseOrigin>,
+    named: Option<CaseOrigin>,
 }
 
 impl Guard {
@@ -156,6 +160,11 @@ impl Guard {
         scenario.sut.clone_from(&case.scenario.sut);
         scenario.injected_bug.clone_from(&case.scenario.injected_bug);
         Guard { kind, scenario, named: None }
+    }
+
+    /// Returns the name of the scenario, if that was not read from the case.
+    pub(crate) fn name(&self) -> Option<String> {
+        Some(self.named.as_ref()?.scenario.clone())
     }
 
     /// Simulates the `nth` seed after the `saved` one, with the same system and known failures.
@@ -207,96 +216,6 @@ pub(crate) fn find_origin(case: &Case, saved: &PlannedRun) -> Result<CaseOrigin,
     Err(CaseOrigin { scenario: DEFAULT_ORIGIN.to_owned(), ..origin })
 }
 
-/// A setting or a fault of a case, or a kind of event, that a system doesn't support.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Unsupported {
-    /// The scenario key, the kind of fault or event, or the ID of one fault.
-    pub(crate) name: String,
-    /// The kind of the fault, if the name is its ID.
-    pub(crate) fault: Option<FaultKind>,
-    /// A clause about the system that can follow "because".
-    pub(crate) reason: &'static str,
-}
-
-/// Returns the parts of the saved run of `case` that `sut` doesn't support, starting with the faults.
-pub(crate) fn unsupported(case: &Case, sut: &Sut) -> Vec<Unsupported> {
-    let plan = squall_simulator::build_plan(&case.scenario, case.seed);
-    let contract = sut.contract(&plan.scenario);
-    let effective = EffectivePlan::new(&plan, contract);
-
-    let mut parts = Vec::new();
-    for (number, planned) in (1..).zip(&plan.faults) {
-        if let Some(reason) = effective.skip_reason(number) {
-            let fault = Some(planned.fault.kind());
-            parts.push(Unsupported { name: planned.id.clone(), fault, reason });
-        }
-    }
-    for UnsupportedFeature { item, reason } in effective.unsupported.into_keys() {
-        parts.push(Unsupported { name: item.into_owned(), fault: None, reason });
-    }
-
-    // Even a run without faults ends with a power failure.
-    if plan.scenario.limits.final_power_failure && contract.restart == RestartContract::Volatile {
-        let name = FINAL_POWER_FAILURE.to_owned();
-        parts.push(Unsupported { name, fault: None, reason: "its nodes cannot restart" });
-    }
-
-    // A partition still takes place without message loss, but has a different effect.
-    let mut kinds = plan.faults.iter().map(|planned| planned.fault.kind());
-    if !contract.link.loss
-        && kinds.any(|kind| matches!(kind, FaultKind::Partition | FaultKind::Flap))
-    {
-        let reason = "a partition only delays its messages";
-        parts.push(Unsupported { name: "link.loss".to_owned(), fault: None, reason });
-    }
-
-    // A rule may use more kinds of event than it requires. For example, `spec/sync-skipped` only
-    // examines votes if they are reported.
-    if case.scenario.expect.signatures.iter().any(is_found_in_raft_events) {
-        for kind in RaftEventKinds::ALL.difference(contract.raft_events).iter() {
-            let reason = "it doesn't report that kind of event, which the bug's check may need";
-            parts.push(Unsupported { name: kind.name().to_owned(), fault: None, reason });
-        }
-        // Likewise, a variation may relax a rule without turning it off.
-        for variation in contract.variations {
-            let name = format!("variations.{} = false", variation.name());
-            let reason = "it declares that variation, which may allow the bug";
-            parts.push(Unsupported { name, fault: None, reason });
-        }
-    }
-
-    // An observer writes its assertions to the file for Raft events, which only exists if some are declared.
-    if contract.server.is_expensive && contract.raft_events.is_empty() && may_be_observed(case) {
-        let reason = "its description lists none, so an observer can't report a failed assertion";
-        parts.push(Unsupported { name: RAFT_EVENTS.to_owned(), fault: None, reason });
-    }
-    parts
-}
-
-/// Returns the constant text of the failure of `case`, or else its title.
-pub(crate) fn failure_message(case: &Case) -> &str {
-    let wording = case.scenario.expect.wording.as_ref();
-    wording.map_or(case.title.as_str(), |wording| wording.as_str())
-}
-
-/// Returns `true` if the bug of `case` is an assertion that a server's observer may have reported.
-fn may_be_observed(case: &Case) -> bool {
-    let message = failure_message(case);
-    let mut bugs = case.scenario.expect.signatures.iter();
-    bugs.any(|bug| bug.checks().all(|check| check == CheckId::Sut) && bug.kind() == "assertion")
-        && !message.contains(FORBIDDEN_LINE)
-        && !message.starts_with(FAILED_PROGRAM)
-}
-
-/// Returns `true` if only Raft events can reveal a `bug`.
-fn is_found_in_raft_events(bug: &SignaturePattern) -> bool {
-    bug.checks().all(|check| match check.category() {
-        CheckCategory::Protocol => true,
-        CheckCategory::Divergence => check.awaited_by().is_none(),
-        _ => check == CheckId::Resources,
-    })
-}
-
 /// Returns the number of faults that have started, and are not known to have had no effect.
 pub(crate) fn effective_faults(run: &PlannedRun, report: &RunReport) -> u64 {
     if !run.plan.scenario.swarm.is_empty() {
@@ -314,31 +233,6 @@ pub(crate) fn actions(run: &PlannedRun, report: &RunReport) -> u64 {
     effective_faults(run, report) + operations as u64
 }
 
-/// The start of an assertion's name among the things that a workload has [`exercised`].
-const ASSERTION: &str = "assertion ";
-
-/// Returns the keys that the workload has called in a run, and the assertion of the bug of `case` if that
-/// has held at least once.
-pub(crate) fn exercised(case: &Case, report: &RunReport) -> BTreeSet<String> {
-    let keys = report.workload_keys.iter().map(|key| format!("key {}", format_bytes(key)));
-    let locations = case.scenario.expect.signatures.iter().filter_map(SignaturePattern::location);
-    let assertions = locations.filter(|name| report.workload_assertions.contains(name));
-    keys.chain(assertions.map(|name| format!("{ASSERTION}{name}"))).collect()
-}
-
-/// Returns the part of `exercised` that best identifies a workload.
-///
-/// That is the assertion which found the bug. But a returned error has no name, and an assertion may
-/// only be evaluated when it fails. Some of the keys then stand in.
-fn most_specific(mut exercised: BTreeSet<String>) -> BTreeSet<String> {
-    const MAX_KEYS: usize = 8;
-
-    if exercised.iter().any(|name| name.starts_with(ASSERTION)) {
-        exercised.retain(|name| name.starts_with(ASSERTION));
-    }
-    exercised.into_iter().take(MAX_KEYS).collect()
-}
-
 /// The totals of some seeds of one guard.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct Sample {
@@ -348,32 +242,19 @@ pub struct Sample {
     pub events: u64,
 }
 
-impl Sample {
-    /// Returns a larger budget to suggest, if the guard can't be expected to fail once within `budget`.
-    pub fn needed_events(&self, budget: Budget) -> Option<u64> {
-        match self.events.checked_div(self.failed) {
-            None => Some(budget.events.max(self.events).saturating_mul(10)),
-            Some(events) if events > budget.events => {
-                Some(events.saturating_mul(EXPECTED_FAILURES))
-            }
-            Some(_) => None,
-        }
-    }
-}
-
 /// A guard that is being measured.
 struct Candidate {
     guard: Guard,
     sample: Sample,
     /// The fewest actions in a run that had the bug.
     actions: Option<u64>,
-    /// The keys that the workload has called in all of those runs, and the assertion if it has held in any.
-    exercised: Option<BTreeSet<String>>,
+    observations: Observations,
 }
 
 impl Candidate {
     /// Notes the conditions of a run, so that a later pass can be compared with them.
     fn observe(&mut self, case: &Case, run: &PlannedRun, report: &RunReport) {
+        self.observations.add(case, run, report);
         if !has_bug(case, report) {
             return;
         }
@@ -381,18 +262,15 @@ impl Candidate {
         let actions = actions(run, report);
         self.actions = Some(self.actions.map_or(actions, |fewest| fewest.min(actions)));
 
-        let exercised = exercised(case, report);
-        let common = self.exercised.get_or_insert_with(|| exercised.clone());
-        common.retain(|name| name.starts_with(ASSERTION) || exercised.contains(name));
-        common.extend(exercised.into_iter().filter(|name| name.starts_with(ASSERTION)));
-
         // The bug doesn't need what comes after its violation, and a fix often changes that part.
         let limits = &run.plan.scenario.limits;
         if is_first && !limits.stop_on_violation && self.guard.kind != GuardKind::Origin {
             let mut stopping = run.clone();
             stopping.plan.scenario.limits.stop_on_violation = true;
             let report = stopping.run_to_verdict();
-            self.observe(case, &stopping, &report);
+            if has_bug(case, &report) {
+                self.observe(case, &stopping, &report);
+            }
         }
     }
 
@@ -410,8 +288,9 @@ impl Candidate {
 /// slice goes to the guard that would be best if its next seed failed. The measurement ends as soon as
 /// one has failed often enough, so a case that fails with most seeds is the only one to run.
 ///
-/// `swept` has the results of a sweep of the origin, if there was one whose seeds nobody had chosen. `keep_going` is called before
-/// each seed. Returns the sample of the chosen guard, or `None` if no seed has run.
+/// Only a violation with the identity of the case's bug counts as a failure. `swept` has the results of a
+/// sweep of the origin, if there was one whose seeds nobody had chosen. `keep_going` is called before each
+/// seed. Returns the sample of the chosen guard, or `None` if no seed has run.
 pub fn measure(
     case: &mut Case,
     saved: &PlannedRun,
@@ -434,10 +313,17 @@ pub fn measure(
         case.origin_copy = Some(origin.scenario.clone());
     }
 
+    // The saved run is the first example of the bug, and often the one that needs least.
+    let mut first = Observations::default();
+    let report = saved.clone().run_to_verdict();
+    if has_bug(case, &report) {
+        first.add(case, saved, &report);
+    }
+
     let mut candidates = Vec::new();
     for guard in guards {
         let sample = swept.filter(|_| guard.kind == GuardKind::Origin).unwrap_or_default();
-        candidates.push(Candidate { guard, sample, actions: None, exercised: None });
+        candidates.push(Candidate { guard, sample, actions: None, observations: first.clone() });
     }
 
     // Spend the budget, until one guard has failed often enough.
@@ -453,6 +339,7 @@ pub fn measure(
             next.sample.failed += u64::from(has_bug(case, &report));
             next.sample.events += budget.cost(&report);
             spent += budget.cost(&report);
+            (budget.on_progress)(spent, budget.events);
         }
         if next.sample.failed >= enough {
             break;
@@ -466,22 +353,25 @@ pub fn measure(
         measured.max_by_key(|best| (best.sample.failed >= enough, best.failures_per_event(0)))?;
 
     let sample = best.sample;
-    record(case, best, &saved.sut, budget);
+    record(case, best, saved, budget);
     Some(sample)
 }
 
-/// Stores the `best` guard and its failure rate in `case`.
-fn record(case: &mut Case, best: Candidate, sut: &Sut, budget: Budget) {
-    let Candidate { guard, sample: Sample { failed, seeds, .. }, actions, exercised } = best;
+/// Stores the `best` guard in `case`, with its failure rate and the needs of its failing runs.
+fn record(case: &mut Case, best: Candidate, saved: &PlannedRun, budget: Budget) {
+    let Candidate { guard, sample: Sample { failed, seeds, events }, actions, observations } = best;
 
-    // The seeds of an origin differ too much to be held to each other's conditions.
+    let mut uncovered = 0;
+    if let Some(conclusion) = observations.conclude(case, &saved.sut) {
+        (case.needs, uncovered) = conclusion;
+    }
+
+    // The seeds of an origin differ too much to be held to each other's faults.
     let actions = actions.filter(|_| guard.kind != GuardKind::Origin).unwrap_or(0);
-    let unsupported = Some(unsupported(case, sut).into_iter().map(|part| part.name).collect());
-
-    // The keys of a single run may be random, so that no other seed has them.
-    let exercised = most_specific(exercised.filter(|_| failed > 1).unwrap_or_default());
+    let of = Some(guard.kind);
+    let events = Some(events);
     case.failure_rate =
-        Some(FailureRate { of: Some(guard.kind), failed, seeds, actions, unsupported, exercised });
+        Some(FailureRate { of, failed, seeds, actions, uncovered, events, is_mixed: false });
 
     // A weak guard keeps the others, for a longer measurement. An origin that is only named may
     // change, so it keeps the full run.

@@ -10,7 +10,7 @@
 //! decides (`outcome`), and the wording (`describe`) is apart from both.
 //!
 //! No number of seeds shows that a bug is gone. A pass therefore says how many failures the bug would
-//! have caused, and the case is untested if that is less than one.
+//! have caused, and the case is untested if that is less than three.
 //!
 //! A young system has several bugs at once, so any of these runs may fail in a different way. That
 //! fails the case too, but the result first says what became of the case's own bug.
@@ -27,8 +27,9 @@ use squall_trace::{Question, Tally, TestVerdict};
 
 pub use self::finding::{Blindness, has_bug, unreached_requirements};
 use self::finding::{Finding, finding};
-pub use self::outcome::Outcome;
+pub(crate) use self::finding::{is_bug, may_be_moved_panic};
 use self::outcome::decide;
+pub use self::outcome::{Outcome, OwnBug};
 pub use self::search::FailedSeed;
 use self::search::Search;
 use crate::internal::guard::{self, Budget, LoadOrigin};
@@ -63,15 +64,13 @@ impl CaseResult {
     pub fn verify(self, case: &Case, run: &PlannedRun, budget: Budget, load: LoadOrigin) -> Self {
         // A case that names no bug only needs its origin, and only if its own run shows nothing.
         let needs_others = match case.scenario.expect.signatures.is_empty() {
-            true => case.origin.is_some() && matches!(self.saved, Finding::Blind(_)),
+            true => case.origin.is_some() && self.saved.blindness().is_some(),
             false => match &self.saved {
                 Finding::Blind(reason) => !reason.is_declared_excuse(),
                 saved => !saved.has_bug(),
             },
         };
-        // Without the workload, no other seed could count either.
-        let lacks_workload = self.saved == Finding::Blind(Blindness::NoWorkload);
-        if !needs_others || lacks_workload || self.is_nondeterministic {
+        if !needs_others || self.is_nondeterministic {
             return self;
         }
 
@@ -90,7 +89,7 @@ impl CaseResult {
         report: RunReport,
         search: Search,
     ) -> Self {
-        let outcome = decide(case, &saved, &search.counts);
+        let outcome = decide(case, &saved, &search.findings);
         let headline = describe::headline(case, &outcome, &search);
         let notes = describe::notes(case, &outcome, (run, &report), &search);
 
@@ -113,9 +112,8 @@ impl CaseResult {
             Outcome::Regressed | Outcome::OtherFailure(_) => tally.failed = 1,
             Outcome::NotReproduced | Outcome::PartlyReproduced => tally.not_reproduced = 1,
             Outcome::Inconclusive(_) => tally.inconclusive = 1,
-            Outcome::TooFewSeeds | Outcome::BlindGuard(_) | Outcome::NoEvidence(_) => {
-                tally.unmet = 1
-            }
+            Outcome::TooFewSeeds | Outcome::MixedRate => tally.unmet = 1,
+            Outcome::BlindGuard(_) | Outcome::NoEvidence(_) => tally.unmet = 1,
         }
         tally.tolerated |= Tally::of(&self.report.verdict).tolerated;
         tally.nondeterministic = u64::from(self.is_nondeterministic);

@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 
 use clap::{Args as ClapArgs, ValueEnum};
 use squall::Sut;
-use squall::internal::guard::{Budget, Sample};
+use squall::internal::guard::Sample;
 use squall::internal::planned_run::PlannedRun;
-use squall::internal::verification::{CaseResult, Outcome, has_bug};
+use squall::internal::verification::{CaseResult, has_bug};
 use squall::internal::{lookup, recording};
 use squall_report::why::find_violation;
 use squall_scenario::{Case, Expectation};
@@ -79,8 +79,7 @@ pub(crate) fn add(
     let (run, result, sample) = try_out(&mut case, &source, args.guard, context)?;
     let verdict = result.verdict();
     let awaits_fix = verdict == TestVerdict::Fail && !case.scenario.expect.must_fail;
-    let is_too_rare = matches!(result.outcome, Outcome::TooFewSeeds | Outcome::BlindGuard(_))
-        && !case.scenario.expect.must_fail;
+    let is_too_rare = result.outcome.has_weak_guard() && !case.scenario.expect.must_fail;
     if verdict != TestVerdict::Pass && !awaits_fix && !is_too_rare {
         let reason = describe(&case, &result) + &result.other_seeds_note();
         let is_gone = result.origin.is_some() && case.scenario.expect.must_fail;
@@ -90,11 +89,17 @@ pub(crate) fn add(
     }
 
     record_run(&mut case, &sut, verdict, &result.report);
-    let path = case_path(directory, &case, &result.report);
-    anchor_description(&mut case.scenario, &path);
-    if path.exists() && !(sample.is_some() && destination::is_same_file(&path, &source)) {
+    let mut path = case_path(directory, &case, &result.report);
+
+    // A case of the corpus that has been measured again stays in its file.
+    let sibling = path.with_file_name(source.file_name().unwrap_or_default());
+    let is_update = sample.is_some() && destination::is_same_file(&sibling, &source);
+    if is_update && find::is_case(&source)? {
+        path = sibling;
+    } else if path.exists() {
         return Err(CommandError::bad_input(format!("{} already exists", path.display())));
     }
+    anchor_description(&mut case.scenario, &path);
     write_case(&case, &path, directory)?;
     saved_runs::protect(&source);
 
@@ -111,7 +116,7 @@ pub(crate) fn add(
     }
     let warning = match is_too_rare {
         true => Some(format!("UNTESTED: {}", case::describe_untested(&case, &result))),
-        false => sample.and_then(|sample| case::warn_if_too_rare(sample, &run, &path)),
+        false => case::warn_if_too_rare(&case, &run, &path),
     };
     text.push_str(&format::wrap_lines(&describe_addition(&case, &result, warning)));
     text.extend(case::next_command(&result, &path).map(|command| format!("          {command}\n")));
@@ -130,11 +135,11 @@ fn try_out(
     context: &Context,
 ) -> Result<(PlannedRun, CaseResult, Option<Sample>), CommandError> {
     let (run, result) = round_trip(case, context)?;
-    let budget = Budget::new(&run, args.max_events);
+    let budget = case::budget(&run, args.max_events);
 
     // A rate from before the fix must survive, so only a sample with the bug replaces it. A trace has
     // none to lose.
-    let rate = case.failure_rate.as_ref().filter(|rate| rate.unsupported.is_some());
+    let rate = case.failure_rate.as_ref().filter(|rate| rate.events.is_some());
     let is_reliable = rate.is_some_and(|rate| rate.failed >= budget.enough_failures());
     let takes_any_sample = has_bug(case, &result.report) || !find::is_case(source)?;
     let mut sample = None;

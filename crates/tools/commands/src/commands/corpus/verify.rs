@@ -162,7 +162,7 @@ fn verify_case(
     message += &result.other_seeds_note();
 
     let record = case::to_record(&result, &case, &run, path);
-    let advice = case::advise_on_other_failure(&result, &record, None);
+    let advice = case::advise_on_other_failure(Some(&case), &result, &record, None);
     Ok(VerifiedFile {
         tally: result.tally(),
         record,

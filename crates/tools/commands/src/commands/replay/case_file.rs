@@ -5,7 +5,7 @@ use std::path::Path;
 
 use squall::Sut;
 use squall::internal::verification::CaseResult;
-use squall_scenario::{Case, GuardKind};
+use squall_scenario::Case;
 use squall_sweep::RunRecord;
 use squall_trace::{Question, Status, TestVerdict};
 
@@ -72,7 +72,7 @@ pub(super) fn replay(
 
     let mut text = render_text(&case, &run.sut, &result, context.color.on_stdout());
     let trace = save_failed_seed(&result);
-    if let Some(advice) = case::advise_on_other_failure(&result, &record, trace) {
+    if let Some(advice) = case::advise_on_other_failure(Some(&case), &result, &record, trace) {
         text.extend(advice.iter().map(|line| format!("  {line}\n")));
     } else if let Some(trace) = trace {
         let program = invocation::command_name();
@@ -92,11 +92,7 @@ pub(super) fn replay(
 /// Saves the trace of a failed seed that no `run` command can repeat, because its scenario is stored
 /// inside the case. Returns the path.
 fn save_failed_seed(result: &CaseResult) -> Option<&'static str> {
-    let failed = result.failed.as_ref()?;
-    if failed.guard == GuardKind::Case || failed.scenario.is_some() {
-        return None;
-    }
-
+    let failed = result.failed.as_ref().filter(|failed| failed.is_stored_in_case())?;
     let saved = record::run_traced_to_file(Path::new(DIVERGED_TRACE), &failed.run);
     saved.inspect_err(CommandError::warn).ok().map(|_| DIVERGED_TRACE)
 }

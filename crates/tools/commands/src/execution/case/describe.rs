@@ -3,31 +3,34 @@
 use std::path::Path;
 
 use squall::Sut;
-use squall::internal::guard::{self, Budget, Sample};
+use squall::internal::guard::{self, Budget};
 use squall::internal::planned_run::PlannedRun;
 use squall::internal::recording::case_recording;
-use squall::internal::verification::{CaseResult, Outcome};
-use squall_scenario::{Case, GuardKind};
+use squall::internal::verification::{CaseResult, FailedSeed, Outcome, OwnBug};
+use squall_scenario::Case;
 use squall_simulator::RunReport;
 use squall_sweep::RunRecord;
 use squall_sweep::format::TEXT_COLUMN;
 use squall_sweep::text::SYMPTOM_HINT;
 
+use super::DIVERGED_TRACE;
 use crate::printing::{format, invocation};
 
-/// Returns a warning if the `sample` of the new case at `path` shows that a pass would be untested.
-/// Any further line of it is indented.
-pub(crate) fn warn_if_too_rare(sample: Sample, run: &PlannedRun, path: &Path) -> Option<String> {
-    let events = guard::format_event_count(sample.needed_events(Budget::new(run, None))?);
-    if sample.failed > 0 {
+/// Returns a warning if the new case at `path` is likely to be untested with the default budget. Any
+/// further line of it is indented.
+pub(crate) fn warn_if_too_rare(case: &Case, run: &PlannedRun, path: &Path) -> Option<String> {
+    let rate = case.failure_rate.as_ref()?;
+    let events = guard::format_event_count(Budget::new(run, None).needed_for(rate)?);
+    if rate.failed >= guard::MIN_EXPECTED_FAILURES {
         return Some(format!(
-            "this bug is so rare that the case is UNTESTED, unless you verify it with \
+            "this bug is so rare that the case may be UNTESTED, unless you verify it with \
              --max-events {events}"
         ));
     }
     Some(format!(
-        "no other seed has failed, so the case will be UNTESTED once it passes. While the bug is \
-         present, measure for longer:\n          {} corpus add {} --expect pass --max-events {events}",
+        "too few other seeds have failed, so the case will be UNTESTED once its own seed passes. While \
+         the bug is present, measure for longer, and then verify with the same limit:\n          \
+         {} corpus add {} --max-events {events}",
         invocation::command_name(),
         format::quote_path(path),
     ))
@@ -40,9 +43,17 @@ pub(crate) fn describe_untested(case: &Case, result: &CaseResult) -> String {
         return headline;
     }
 
+    let needed = case.failure_rate.as_ref().and_then(guard::needed_events);
+    let limit = match needed.map(guard::format_event_count) {
+        Some(events) => format!("--max-events {events} or more"),
+        None => "a larger --max-events".to_owned(),
+    };
     let remedy = match &case.failure_rate {
-        Some(rate) if rate.failed > 0 => "raise --max-events",
-        _ => "put the bug back, and `corpus add` the case with a larger --max-events",
+        Some(rate) if rate.failed > 0 => format!("verify it with {limit}"),
+        _ if case.scenario.expect.must_fail => format!(
+            "if the bug is still open, find a seed that has it with `corpus update` and {limit}"
+        ),
+        _ => format!("put the bug back, and `corpus add` the case with {limit}"),
     };
     format!("{headline}; {remedy}")
 }
@@ -54,12 +65,11 @@ pub(crate) fn next_command(result: &CaseResult, path: &Path) -> Option<String> {
     let Some(failed) = &result.failed else { return result.sweep_command(&program) };
 
     // `run` can't select a scenario that is stored inside a case, but `replay` gets to the same seed.
+    if failed.is_stored_in_case() {
+        return Some(format!("{program} replay {}", format::quote_path(path)));
+    }
     let file = path.to_string_lossy();
-    let scenario = match (&failed.scenario, failed.guard) {
-        (Some(name), _) => name,
-        (None, GuardKind::Case) => &*file,
-        (None, _) => return Some(format!("{program} replay {}", format::quote_path(path))),
-    };
+    let scenario = failed.scenario.as_deref().unwrap_or(&file);
     Some(invocation::reproduce_command(scenario, failed.run.plan.seed, &failed.run.overrides))
 }
 
@@ -72,13 +82,15 @@ pub(crate) fn describe_failure(result: &CaseResult) -> String {
 }
 
 /// Returns the lines that say how to inspect or tolerate a different failure than the case's own
-/// bug, if there is one. `record` is that of the failed run, which may have a saved `trace`.
+/// bug, if there is one. `record` is that of the failed run, which may have a saved `trace`. There
+/// is no `case` if a trace is being replayed.
 pub(crate) fn advise_on_other_failure(
+    case: Option<&Case>,
     result: &CaseResult,
     record: &RunRecord,
     trace: Option<&str>,
 ) -> Option<Vec<String>> {
-    let Outcome::OtherFailure(_) = result.outcome else { return None };
+    let Outcome::OtherFailure(own_bug) = result.outcome else { return None };
     let command = match trace {
         Some(trace) => format!("{} inspect {trace} --why", invocation::command_name()),
         None => record.reproduce.clone()?,
@@ -86,6 +98,20 @@ pub(crate) fn advise_on_other_failure(
 
     let mut lines =
         vec!["To inspect the different failure, run:".to_owned(), format!("  {command}")];
+
+    // An edit or an upgrade of Squall may have given the bug another signature or wording.
+    if let Some(case) = case.filter(|_| own_bug != OwnBug::Occurs) {
+        let is_replayed = result.failed.as_ref().is_some_and(FailedSeed::is_stored_in_case);
+        let source = trace.unwrap_or(if is_replayed { DIVERGED_TRACE } else { "latest" });
+        lines.push(
+            "If it is this bug under a new name, run that, and replace the case with:".to_owned(),
+        );
+        let program = invocation::command_name();
+        lines.push(format!(
+            "  {program} corpus add {source} --expect {}",
+            case.scenario.expect.verdict()
+        ));
+    }
 
     let entries = record.suggested_entries();
     if !entries.is_empty() {

@@ -9,8 +9,7 @@ use squall_trace::{Status, Violation};
 
 use super::finding::Blindness;
 use super::outcome::{Outcome, OwnBug};
-use super::search::{FailedSeed, Passes, Search};
-use crate::internal::guard::Unsupported;
+use super::search::{FailedSeed, Search};
 use crate::internal::planned_run::PlannedRun;
 
 /// Returns the first line about a different failure or an untested case.
@@ -26,6 +25,10 @@ pub(super) fn headline(case: &Case, outcome: &Outcome, search: &Search) -> Optio
         Outcome::OtherFailure(OwnBug::DidNotOccur) => describe_passes(case, search),
         Outcome::TooFewSeeds => {
             "no seed fails, but they might all pass with the bug too".to_owned()
+        }
+        Outcome::MixedRate => {
+            "no seed fails, but an earlier version may have counted another bug in its failure rate"
+                .to_owned()
         }
         Outcome::BlindGuard(Blindness::Exempt(rule))
         | Outcome::NoEvidence(Some(Blindness::Exempt(rule))) => {
@@ -82,19 +85,24 @@ pub(super) fn notes(
             let labels = Vec::from_iter(labels).join(", ");
             notes.push(format!("{seed} has a different failure: {labels}"));
         }
-        Outcome::Inconclusive(why) if search.counts.evidence > 0 => {
+        Outcome::Inconclusive(why) if search.findings.has_evidence() => {
             notes.push(format!("no seed has this bug, but the saved one is inconclusive: {why}"));
         }
+        Outcome::MixedRate => notes.push(
+            "if no other failure occurred when you saved the case, set `mixed = false` in its \
+             `failure-rate`; otherwise, put the bug back, and `corpus add` the case with --max-events"
+                .to_owned(),
+        ),
         Outcome::Inconclusive(_) | Outcome::BlindGuard(_) | Outcome::NoEvidence(_) => {
-            notes.extend(describe_origin(search));
+            notes.clone_from(&search.origin_problems);
         }
         Outcome::Fixed | Outcome::NotReproduced | Outcome::TooFewSeeds => {
-            notes.extend(describe_origin(search));
+            notes.clone_from(&search.origin_problems);
             if !search.passes.is_empty() {
                 notes.push(describe_passes(case, search));
             }
             if *outcome == Outcome::TooFewSeeds
-                && let Some(reason) = &search.counts.blindness
+                && let Some(reason) = search.findings.blind().next()
             {
                 notes.push(format!("a seed of its guard doesn't count: {reason}"));
             }
@@ -106,27 +114,20 @@ pub(super) fn notes(
     notes
 }
 
-/// Says why the origin has not run, if it was needed.
-fn describe_origin(search: &Search) -> impl Iterator<Item = String> {
-    let missing = search.missing_origin.iter().map(|name| {
-        format!("cannot find its origin `{name}` (a case can name the file in `origin.scenario`)")
-    });
-    missing.chain(search.invalid_origin.iter().map(|why| format!("cannot run its origin: {why}")))
-}
-
 /// Describes the passing seeds, and the number of failures that the bug would have caused.
 fn describe_passes(case: &Case, search: &Search) -> String {
     let mut phrases = Vec::new();
-    for Passes { seeds, guard, scenario } in &search.passes {
+    for (seeds, guard) in &search.passes {
         let noun = if *seeds == 1 { "seed" } else { "seeds" };
-        phrases.push(format!("{seeds} other {noun}{}", of_guard(*guard, scenario.as_ref())));
+        phrases
+            .push(format!("{seeds} other {noun}{}", of_guard(guard.kind, guard.name().as_ref())));
     }
     let seeds = phrases.join(" and ");
     if case.scenario.expect.signatures.is_empty() {
         return format!("the saved seed doesn't run as recorded, but {seeds} passed");
     }
 
-    let worth = match search.counts.expected_tenths(case) {
+    let worth = match search.findings.expected_tenths(case) {
         Some(tenths) => format!("it would have caused {}.{} failures", tenths / 10, tenths % 10),
         None => "it isn't known to fail any of them".to_owned(),
     };
@@ -168,45 +169,35 @@ impl FailedSeed {
 
 impl fmt::Display for Blindness {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        const EXCEPT: &str =
+            "if the bug doesn't depend on that, add it to the case's `needs.except`";
+
         match self {
-            Blindness::Unsupported(Unsupported { name, fault: None, reason }) => {
-                write!(f, "the system no longer supports `{name}`, because {reason}")
+            Blindness::Unsupported(name, reason) => {
+                write!(f, "the system no longer supports `{name}`, because {reason}; {EXCEPT}")
             }
-            Blindness::Unsupported(Unsupported { name, fault: Some(kind), reason }) => {
+            Blindness::Lacks(features) => {
+                let names =
+                    features.iter().map(|had| format!("`{}` ({})", had.name, had.kind.name()));
                 write!(
                     f,
-                    "the system no longer supports the fault {name} ({kind}), because {reason}"
+                    "it lacks {}, which the failing runs had; {EXCEPT}",
+                    Vec::from_iter(names).join(", ")
                 )
-            }
-            Blindness::NoWorkload => {
-                write!(f, "the saved run had a workload, which no longer runs or has fewer clients")
-            }
-            Blindness::OtherWorkload(names) => {
-                write!(f, "the workload no longer uses the {}", names.join(" or the "))
             }
             Blindness::Inconclusive(why) => write!(f, "{why}"),
             Blindness::Exempt(rule) => {
                 write!(f, "the exemption `{}` may hide the bug", rule.name())
             }
-            Blindness::KnownFailure(name) => {
-                write!(f, "the known failure `{name}` may hide the bug")
-            }
-            Blindness::EarlyEnd { name, .. } => {
+            Blindness::Disguise(name) => {
                 write!(f, "the known failure `{name}` may have taken its place")
             }
-            Blindness::ChangedPattern(name) => {
-                write!(f, "`log.forbidden.{name}` no longer matches the line that the case quotes")
+            Blindness::OtherSymptom(signature) => {
+                write!(f, "{signature} may have taken its place; if so, save the case again")
             }
-            Blindness::Unreportable(signature) => write!(
-                f,
-                "the system no longer reports the events or makes the promise that {signature} \
-                 depends on"
-            ),
+            Blindness::EarlyEnd(name) => write!(f, "the known failure `{name}` ends the run early"),
             Blindness::Untested(check, why) => {
                 write!(f, "the check `{}` was not tested ({why})", check.name())
-            }
-            Blindness::Undeclared(name) => {
-                write!(f, "`{name}` is no longer in the server's description or in its state")
             }
             Blindness::MissedStep(Some(step)) => write!(f, "{step}"),
             Blindness::MissedStep(None) => {

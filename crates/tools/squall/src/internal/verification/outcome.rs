@@ -1,9 +1,12 @@
 //! The decision about a case, which is a pure function of the findings of its seeds.
 
+use std::iter::once;
+
 use squall_scenario::Case;
 use squall_trace::{Inconclusive, InconclusiveCause};
 
 use super::finding::{Blindness, Finding};
+use crate::internal::guard::MIN_EXPECTED_FAILURES;
 
 /// The conclusion from all the seeds of a case.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -22,12 +25,21 @@ pub enum Outcome {
     OtherFailure(OwnBug),
     /// No seed has the bug, but the saved one is inconclusive.
     Inconclusive(Inconclusive),
-    /// The seeds are too few to expect the bug in even one of them.
+    /// The seeds are so few that they might all have passed with the bug.
     TooFewSeeds,
+    /// No seed has the bug, but the stored rate may be that of another, so nobody knows if they are enough.
+    MixedRate,
     /// The guard whose rate was measured can no longer show the bug.
     BlindGuard(Blindness),
     /// Not one seed could have shown the bug.
     NoEvidence(Option<Blindness>),
+}
+
+impl Outcome {
+    /// Returns `true` if a case shows too little, although some of its seeds may count.
+    pub fn has_weak_guard(&self) -> bool {
+        matches!(self, Outcome::TooFewSeeds | Outcome::MixedRate | Outcome::BlindGuard(_))
+    }
 }
 
 /// The state of a case's own bug, if a different failure has occurred.
@@ -40,123 +52,97 @@ pub enum OwnBug {
 
 /// The findings of the seeds other than the saved one.
 #[derive(Clone, Debug, Default)]
-pub(super) struct Counts {
-    /// The finding of a seed that has the bug, if possible without any other failure.
-    pub(super) with_bug: Option<Finding>,
-    pub(super) other_failures: u64,
-    /// The part of `other_failures` that ended before the last check.
-    pub(super) early_ends: u64,
-    pub(super) evidence: u64,
-    /// The part of `evidence` that comes from the guard with the measured rate.
+pub(super) struct Findings {
+    pub(super) all: Vec<Finding>,
+    /// The number of seeds that are evidence, and come from the guard with the measured rate.
     pub(super) measured_evidence: u64,
-    /// The reason why the first blind seed was blind.
-    pub(super) blindness: Option<Blindness>,
-    /// The reason for a seed in which a declaration of the system has excused the bug.
-    pub(super) declared_excuse: Option<Blindness>,
-    /// The reason for a seed that a known failure with the bug's signature has ended early.
-    pub(super) similar_failure: Option<Blindness>,
 }
 
-impl Counts {
-    /// Counts the `finding` of a seed, which `is_measured` if its guard has the measured rate.
-    pub(super) fn add(&mut self, finding: Finding, is_measured: bool) {
-        match finding {
-            Finding::HasBug | Finding::HasPartOfBug => self.with_bug = Some(finding),
-            Finding::HasBugAndOtherFailure => _ = self.with_bug.get_or_insert(finding),
-            Finding::OtherFailure { has_ended_early } => {
-                self.other_failures += 1;
-                self.early_ends += u64::from(has_ended_early);
-            }
-            Finding::Evidence => {
-                self.evidence += 1;
-                self.measured_evidence += u64::from(is_measured);
-            }
-            Finding::Blind(reason) if reason.is_declared_excuse() => {
-                self.declared_excuse = Some(reason);
-            }
-            Finding::Blind(reason @ Blindness::EarlyEnd { has_bug_signature: true, .. }) => {
-                self.similar_failure = Some(reason);
-            }
-            Finding::Blind(reason) => _ = self.blindness.get_or_insert(reason),
-        }
+impl Findings {
+    pub(super) fn has_evidence(&self) -> bool {
+        self.all.contains(&Finding::Evidence)
+    }
+
+    /// Returns the reason why each blind seed was blind.
+    pub(super) fn blind(&self) -> impl Iterator<Item = &Blindness> {
+        self.all.iter().filter_map(Finding::blindness)
     }
 
     /// Returns the number of failures that the bug of `case` would have caused in the seeds that are
     /// evidence, in tenths. Returns `None` if the bug's rate is unknown.
-    pub(super) fn expected_tenths(&self, case: &Case) -> Option<u128> {
-        let rate = case.failure_rate.as_ref().filter(|rate| rate.failed > 0)?;
-        let tenths = 10 * u128::from(self.measured_evidence) * u128::from(rate.failed);
-        Some(tenths / u128::from(rate.seeds))
+    pub(super) fn expected_tenths(&self, case: &Case) -> Option<u64> {
+        let rate = case.failure_rate.as_ref().filter(|rate| rate.failed > 0 && !rate.is_mixed)?;
+        Some(
+            rate.failed.saturating_mul(10 * self.measured_evidence) / (rate.seeds - rate.uncovered),
+        )
     }
 }
 
 /// Decides on a case, given the finding of its `saved` seed and those of the `others`.
-pub(super) fn decide(case: &Case, saved: &Finding, others: &Counts) -> Outcome {
+pub(super) fn decide(case: &Case, saved: &Finding, others: &Findings) -> Outcome {
     let must_fail = case.scenario.expect.must_fail;
-    let has_saved_failed = matches!(saved, Finding::OtherFailure { .. });
+    let is_other_failure = |finding: &Finding| matches!(finding, Finding::OtherFailure { .. });
+    let all = || once(saved).chain(&others.all);
 
-    // A seed with the bug settles the matter. But a bug that is expected excuses no other failure.
-    let with_bug = if saved.has_bug() { Some(saved) } else { others.with_bug.as_ref() };
-    match with_bug {
+    // A seed with the bug settles the matter. But a bug that is expected excuses no other failure. The
+    // search ends at a seed that has nothing but the bug, so the last one is the best.
+    match all().rfind(|finding| finding.has_bug()) {
         None => {}
         Some(_) if !must_fail => return Outcome::Regressed,
-        Some(Finding::HasBug) if !has_saved_failed => return Outcome::Reproduced,
-        Some(Finding::HasPartOfBug) if !has_saved_failed => return Outcome::PartlyReproduced,
+        Some(Finding::HasBug) if !is_other_failure(saved) => return Outcome::Reproduced,
+        Some(Finding::HasPartOfBug) if !is_other_failure(saved) => {
+            return Outcome::PartlyReproduced;
+        }
         Some(_) => return Outcome::OtherFailure(OwnBug::Occurs),
     }
 
     // The seeds that a different failure ends early may be exactly those with the bug, as when it
     // follows from that failure. The rest then pass in any case.
-    if has_saved_failed || others.other_failures > 0 {
-        let has_saved_ended_early = *saved == Finding::OtherFailure { has_ended_early: true };
-        let may_be_hidden = has_saved_ended_early || others.early_ends > 0 || others.evidence == 0;
+    if all().any(is_other_failure) {
+        let early_end = Finding::OtherFailure { has_ended_early: true };
+        let may_be_hidden = all().any(|finding| *finding == early_end) || !others.has_evidence();
         let own_bug = if may_be_hidden { OwnBug::MayBeHidden } else { OwnBug::DidNotOccur };
         return Outcome::OtherFailure(own_bug);
     }
 
-    decide_without_failure(case, saved, others)
+    decide_without_failure(case, saved.blindness(), others)
 }
 
-fn decide_without_failure(case: &Case, saved: &Finding, others: &Counts) -> Outcome {
+/// Decides on a case in which no seed has failed. `saved` says why the saved one is blind, if it is.
+fn decide_without_failure(case: &Case, saved: Option<&Blindness>, others: &Findings) -> Outcome {
     let must_fail = case.scenario.expect.must_fail;
-    let saved_blindness = match saved {
-        Finding::Blind(reason) => Some(reason.clone()),
-        _ => None,
+
+    // A declaration or a known failure may cover exactly the seeds with the bug, however many others
+    // pass. A known failure that looks different is only suspected of that if it ends most seeds.
+    let ends_most_seeds = |reason: &&Blindness| {
+        matches!(reason, Blindness::EarlyEnd(_))
+            && 2 * others.blind().filter(|other| other == reason).count() > others.all.len()
     };
-
-    // Likewise, a declaration may excuse exactly the seeds with the bug, however many others pass.
-    let excuse = saved_blindness.clone().filter(Blindness::is_declared_excuse);
-    if let Some(excuse) = excuse.or(others.declared_excuse.clone()) {
-        return Outcome::BlindGuard(excuse);
-    }
-
-    // So may a known failure. If it has the bug's signature, or has taken the bug's place in the saved
-    // seed, it may well be that bug with another symptom.
-    let early_end = saved_blindness.clone().filter(|why| matches!(why, Blindness::EarlyEnd { .. }));
-    if let Some(reason) = early_end.or(others.similar_failure.clone()) {
-        return Outcome::BlindGuard(reason);
+    let suspicion = saved.into_iter().chain(others.blind()).find(|reason| reason.may_be_bug());
+    if let Some(reason) = suspicion.or_else(|| others.blind().find(ends_most_seeds)) {
+        return Outcome::BlindGuard(reason.clone());
     }
 
     // Other seeds can stand in for one whose fault has missed, but not for one that has run into a
     // limit, for example.
-    if let Some(Blindness::Inconclusive(why)) = &saved_blindness
-        && (why.cause != InconclusiveCause::MissedStep || others.evidence == 0)
+    if let Some(Blindness::Inconclusive(why)) = saved
+        && (why.cause != InconclusiveCause::MissedStep || !others.has_evidence())
     {
         return Outcome::Inconclusive(why.clone());
     }
 
     // The saved seed alone is enough only for a regression test without a guard.
-    if others.evidence == 0 && (saved_blindness.is_some() || must_fail || case.has_guard()) {
-        return Outcome::NoEvidence(saved_blindness.or(others.blindness.clone()));
+    if !others.has_evidence() && (saved.is_some() || must_fail || case.has_guard()) {
+        return Outcome::NoEvidence(saved.or(others.blind().next()).cloned());
     }
-    if case.has_guard() && others.expected_tenths(case) < Some(10) {
-        let is_measured = others.expected_tenths(case).is_some();
-        return match &others.blindness {
-            Some(reason) if is_measured && others.measured_evidence == 0 => {
-                Outcome::BlindGuard(reason.clone())
-            }
-            _ => Outcome::TooFewSeeds,
-        };
+    if case.failure_rate.as_ref().is_some_and(|rate| rate.is_mixed && rate.failed > 0) {
+        return if must_fail { Outcome::NotReproduced } else { Outcome::MixedRate };
+    }
+    let tenths = others.expected_tenths(case);
+    if case.has_guard() && tenths < Some(10 * MIN_EXPECTED_FAILURES) {
+        let reason =
+            others.blind().next().filter(|_| tenths.is_some() && others.measured_evidence == 0);
+        return reason.cloned().map_or(Outcome::TooFewSeeds, Outcome::BlindGuard);
     }
 
     if must_fail { Outcome::NotReproduced } else { Outcome::Fixed }

@@ -5,10 +5,9 @@
 
 use squall_scenario::{Case, FailureRate, GuardKind};
 use squall_simulator::RunReport;
-use squall_trace::CheckId;
 
 use super::finding::{Finding, finding};
-use super::outcome::Counts;
+use super::outcome::Findings;
 use crate::internal::guard::{self, Budget, EXPECTED_FAILURES, Guard, LoadOrigin};
 use crate::internal::planned_run::PlannedRun;
 
@@ -21,27 +20,25 @@ pub struct FailedSeed {
     pub scenario: Option<String>,
 }
 
-/// The number of seeds of one guard that are evidence of a fix.
-pub(super) struct Passes {
-    pub(super) seeds: u64,
-    pub(super) guard: GuardKind,
-    /// The name of the scenario, if that was not read from the case.
-    pub(super) scenario: Option<String>,
+impl FailedSeed {
+    /// Returns `true` if no `run` command can repeat the seed, because its scenario is a table of the case.
+    pub fn is_stored_in_case(&self) -> bool {
+        self.guard != GuardKind::Case && self.scenario.is_none()
+    }
 }
 
 /// The results of a search.
 #[derive(Default)]
 pub(super) struct Search {
-    pub(super) counts: Counts,
-    pub(super) passes: Vec<Passes>,
+    pub(super) findings: Findings,
+    /// The number of seeds of each guard that are evidence of a fix.
+    pub(super) passes: Vec<(u64, Guard)>,
     /// A seed with the case's bug, and if possible without any other.
     pub(super) with_bug: Option<FailedSeed>,
     /// The first seed that has only a different failure.
     pub(super) different: Option<FailedSeed>,
-    /// The name of the origin, if it doesn't exist.
-    pub(super) missing_origin: Option<String>,
-    /// The reason why the origin can't be read.
-    pub(super) invalid_origin: Option<String>,
+    /// The sentences that say why the origin has not run, if it was needed.
+    pub(super) origin_problems: Vec<String>,
     /// The cost of the seeds so far, in events.
     spent: u64,
 }
@@ -79,20 +76,18 @@ impl<'a> Searcher<'a> {
         let Some(rate) = self.rate() else { return false };
         let Some(guard) = self.guard(rate.guard(), false) else { return false };
 
-        // In a format before 1.4, the rate may come from a sweep of chosen seeds, or include other
-        // failures with the same signature. So it doesn't end the search before the budget does.
-        let may_be_swept = rate.guard() == GuardKind::Origin && !self.budget.is_server;
-        let may_be_mixed =
-            self.case.origin.is_some() && self.case.scenario.expect.check() == Some(CheckId::Sut);
-        let may_be_overstated = rate.unsupported.is_none() && (may_be_swept || may_be_mixed);
-
-        let needed = EXPECTED_FAILURES.saturating_mul(rate.seeds).div_ceil(rate.failed);
-        let wanted = if may_be_overstated { u64::MAX } else { needed };
-        self.run_guard(&guard, wanted, self.budget.events);
+        // Only the seeds with the needed coverage count, so it may take many more to get enough of them.
+        // A mixed rate says nothing about how many are enough.
+        let seeds_for = |seeds: u64| match rate.is_mixed {
+            true => u64::MAX,
+            false => EXPECTED_FAILURES.saturating_mul(seeds).div_ceil(rate.failed),
+        };
+        let needed = seeds_for(rate.seeds - rate.uncovered);
+        self.run_guard(guard, needed, seeds_for(rate.seeds), self.budget.events);
 
         // A rate that rests on a few failures may be far too high, but a server has to live with it.
         let is_reliable = rate.failed >= EXPECTED_FAILURES || self.budget.is_server;
-        is_reliable && self.search.counts.measured_evidence >= needed
+        is_reliable && self.search.findings.measured_evidence >= needed
     }
 
     /// Gives each guard without a measured rate a share of the budget. The origin gets most, because
@@ -100,19 +95,21 @@ impl<'a> Searcher<'a> {
     fn run_other_guards(&mut self, does_saved_seed_count: bool) {
         let measured = self.rate().map(FailureRate::guard);
         for kind in GuardKind::ALL.into_iter().filter(|kind| Some(*kind) != measured) {
-            let Search { counts, with_bug, different, spent, .. } = &self.search;
-            if with_bug.is_some() || *spent >= self.budget.events && counts.evidence > 0 {
+            let Search { findings, with_bug, different, spent, .. } = &self.search;
+            if with_bug.is_some() || *spent >= self.budget.events && findings.has_evidence() {
                 return;
             }
 
-            let has_result = does_saved_seed_count || counts.evidence > 0 || different.is_some();
+            let has_result =
+                does_saved_seed_count || findings.has_evidence() || different.is_some();
             let is_last_resort = !has_result && !self.case.scenario.expect.must_fail;
             if let Some(guard) = self.guard(kind, is_last_resort) {
                 let (wanted, share) = match kind {
+                    GuardKind::Origin if self.case.scenario.expect.must_fail => (u64::MAX, 1),
                     GuardKind::Origin => (u64::MAX, 2),
                     GuardKind::Case | GuardKind::FullRun => (100, 16),
                 };
-                self.run_guard(&guard, wanted, self.budget.events.div_ceil(share));
+                self.run_guard(guard, wanted, wanted, self.budget.events.div_ceil(share));
             }
         }
     }
@@ -128,37 +125,41 @@ impl<'a> Searcher<'a> {
         let origin = match guard::find_origin(self.case, self.saved) {
             Ok(origin) => origin,
             Err(default) => {
-                let name = self.case.origin.as_ref().map(|origin| &origin.scenario);
-                self.search.missing_origin = Some(name.unwrap_or(&self.case.scenario.name).clone());
+                let Case { origin, scenario, .. } = self.case;
+                let name = origin.as_ref().map_or(&scenario.name, |origin| &origin.scenario);
+                self.search.origin_problems.push(format!(
+                    "cannot find its origin `{name}` (a case can name the file in `origin.scenario`)"
+                ));
                 is_last_resort.then_some(default)?
             }
         };
         let loaded = Guard::load(origin, self.case, self.load);
-        loaded.map_err(|error| self.search.invalid_origin = Some(error)).ok()
+        let problems = &mut self.search.origin_problems;
+        loaded.map_err(|why| problems.push(format!("cannot run its origin: {why}"))).ok()
     }
 
     /// Runs seeds of `guard` until one has the bug, `wanted` of them are evidence, or they have cost
-    /// `max_events`.
-    fn run_guard(&mut self, guard: &Guard, wanted: u64, max_events: u64) {
-        /// The most seeds to try for each one that is wanted, since some are blind.
+    /// `max_events`. `typical` is the number of seeds that this should take.
+    fn run_guard(&mut self, guard: Guard, wanted: u64, typical: u64, max_events: u64) {
+        /// The most seeds to try for each one that it should take, since some are blind.
         const MAX_ATTEMPTS: u64 = 4;
 
         let is_measured = self.rate().is_some_and(|rate| rate.guard() == guard.kind);
-        let scenario = guard.named.as_ref().map(|origin| origin.scenario.clone());
         let search = &mut self.search;
         let end = search.spent.saturating_add(max_events);
 
         let mut seeds = 0;
-        for nth in 1..=wanted.saturating_mul(MAX_ATTEMPTS) {
-            if seeds == wanted || search.spent >= end || search.counts.declared_excuse.is_some() {
+        for nth in 1..=typical.saturating_mul(MAX_ATTEMPTS) {
+            if seeds == wanted || search.spent >= end {
                 break;
             }
             let (run, report) = guard.run(self.saved, nth);
             search.spent += self.budget.cost(&report);
+            (self.budget.on_progress)(search.spent, self.budget.events);
 
             let found = finding(self.case, &run, &report);
-            search.counts.add(found.clone(), is_measured);
-            let seed = FailedSeed { run, report, guard: guard.kind, scenario: scenario.clone() };
+            search.findings.all.push(found.clone());
+            let seed = FailedSeed { run, report, guard: guard.kind, scenario: guard.name() };
             match found {
                 Finding::HasBug | Finding::HasPartOfBug => {
                     search.with_bug = Some(seed);
@@ -167,12 +168,16 @@ impl<'a> Searcher<'a> {
                 Finding::HasBugAndOtherFailure => _ = search.with_bug.get_or_insert(seed),
                 Finding::OtherFailure { .. } => _ = search.different.get_or_insert(seed),
                 Finding::Evidence => seeds += 1,
+                Finding::Blind(reason) if reason.is_declared_excuse() => break,
                 Finding::Blind(_) => {}
             }
         }
 
+        if is_measured {
+            search.findings.measured_evidence = seeds;
+        }
         if seeds > 0 {
-            search.passes.push(Passes { seeds, guard: guard.kind, scenario });
+            search.passes.push((seeds, guard));
         }
     }
 }
