@@ -212,12 +212,12 @@ fn case_is_untested_once_the_system_lacks_what_revealed_its_bug() {
         ("send-before-persist", "spec"),
     ] {
         let bug = squall_bugs::find_by_id(id).unwrap();
-        let case = saved_case(bug, MAX_EVENTS);
+        let case = saved_case(bug, 4 * MAX_EVENTS);
         let loss = Loss::all().find(|loss| loss.name() == lost).unwrap();
 
         // No other check can stand in for the lost one if the bug is gone, so these seeds just pass.
         assert_eq!(
-            verify(&case, &sut(FIX, Loss::Nothing), MAX_EVENTS).outcome,
+            verify(&case, &sut(FIX, Loss::Nothing), 8 * MAX_EVENTS).outcome,
             Outcome::Fixed,
             "{id}"
         );

@@ -245,24 +245,25 @@ pub(crate) fn replace_line(tmp: &TestDir, path: &str, prefix: &str, new: &str) {
 ///
 /// Returns `false` if the case is untested after the fix, as when that keeps its script from running.
 fn completes_regression_workflow(tmp: &TestDir, limit: &str) -> bool {
+    // The commands get the budget of an optimized build.
     expect(tmp, 0, &format!("shrink failure.jsonl -q -o small.case.toml {limit}"));
-    let early = add(tmp, "small.case.toml --expect pass --dir early");
-    expect(tmp, 100, "corpus verify --dir early");
+    let early = add(tmp, "small.case.toml --expect pass --dir early --max-events 8M");
+    expect(tmp, 100, "corpus verify --dir early --max-events 8M");
     replace_line(tmp, &early, "inject-bug", "");
-    let verified = tmp.run(&["corpus", "verify", "--dir", "early"]);
+    let verified = tmp.run(&["corpus", "verify", "--dir", "early", "--max-events=8M"]);
     if verified.code == 6 {
         return false;
     }
     assert_eq!(verified.code, 0, "{verified:?}");
-    assert!(expect(tmp, 0, "corpus update --dir early").stdout.contains("updated"));
+    assert!(expect(tmp, 0, "corpus update --dir early --max-events 8M").stdout.contains("updated"));
 
-    let known = add(tmp, "small.case.toml");
+    let known = add(tmp, "small.case.toml --max-events 8M");
     replace_line(tmp, &known, "inject-bug", "");
-    let verified = tmp.run(&["corpus", "verify"]);
+    let verified = tmp.run(&["corpus", "verify", "--max-events=8M"]);
     let advice = if verified.code == 7 { "--expect pass" } else { "squall sweep" };
     assert!([5, 7].contains(&verified.code) && verified.stdout.contains(advice), "{verified:?}");
-    let fixed = add(tmp, &format!("{known} --expect pass"));
-    expect(tmp, 0, "corpus verify");
+    let fixed = add(tmp, &format!("{known} --expect pass --max-events 8M"));
+    expect(tmp, 0, "corpus verify --max-events 8M");
     let read = |path: &str| {
         let text = fs::read_to_string(tmp.path(path)).expect("cannot read the case");
         squall_scenario::parse_case(path, &text, &[]).expect("the case is valid")

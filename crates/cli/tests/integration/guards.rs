@@ -81,11 +81,11 @@ fn case_keeps_the_scenario_and_the_rate_of_its_sweep() {
 
     // One event allows one other seed, so only the sweep can have seen enough failures.
     let latest = add(&tmp, "latest --expect pass --max-events 1 --dir latest");
-    assert!(read(&tmp, &latest).contains("seeds = 59,"));
+    assert!(read(&tmp, &latest).contains("seeds = 59 "));
     let path = add(&tmp, &format!("{} --max-events 1", printed_addition(&output)));
     let text = read(&tmp, &path);
     assert!(
-        text.contains("of = \"origin\", seeds = 59,") && text.contains("[origin-copy]"),
+        text.contains("of = \"origin\", seeds = 59 ") && text.contains("[origin-copy]"),
         "{text}"
     );
     check_guard(&tmp, &path);
@@ -139,7 +139,7 @@ fn rate_never_comes_from_a_list_of_seeds() {
 #[test]
 fn rate_that_may_include_another_bug_never_lets_a_case_pass() {
     let tmp = TestDir::empty("guard-mixed");
-    let rate = "failure-rate = { of = 'case', failed = 5, seeds = 5, unsupported = [] }";
+    let rate = "failure-rate = { of = 'case', failed = 5, seeds = 5 }";
     let fixed = UNRELIABLE.replace("'1.7'", "'1.6'").replace("'fail'", "'pass'");
     let case = format!("{fixed}{rate}\n").replace("seed = 0", "seed = 4");
     tmp.write("old.case.toml", &case);

@@ -11,7 +11,7 @@
 //! seed = 3
 //! origin = { scenario = "partitions", set = ["cluster.nodes=3"] }
 //! failure-rate = { of = "case", failed = 10, seeds = 23, actions = 1, events = 1500000 }
-//! needs = { events = ["apply", "role"] }
+//! needs = { events = ["raft.apply", "raft.role"] }
 //! recorded = { squall = "0.1.0", system = "raft-rs 0.7.0", hash = "d90420086854", events = 65957 }
 //!
 //! name = "stale-read"

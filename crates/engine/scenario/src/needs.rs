@@ -5,7 +5,7 @@
 //! failing runs, and a seed that lacks one of them doesn't count:
 //!
 //! ```toml
-//! needs = { events = ["apply", "role"], tables = ["users"], except = ["workload.sessions"] }
+//! needs = { events = ["raft.apply", "raft.role"], tables = ["users"], except = ["workload.sessions"] }
 //! ```
 
 use std::collections::BTreeSet;

@@ -127,9 +127,8 @@ fn release(edit: u64, bugs: impl IntoIterator<Item = Bug>) -> Sut {
 
 /// Returns a run of `scenario` with the team's list of known failures.
 fn planned_run(sut: &Sut, scenario: &Scenario, seed: u64) -> PlannedRun {
-    let entries = [Corrupt, Library, ProtocolError].map(|reason| {
-        let signature = format!("sut/halt#{}", reason.name()).parse().unwrap();
-        KnownFailure::new(reason.name(), "It is still open.", vec![signature])
+    let entries = ["sut/halt#corrupt", "sut/halt#library", "sut/protocol-error"].map(|signature| {
+        KnownFailure::new(signature, "It is still open.", vec![signature.parse().unwrap()])
     });
     let mut run = PlannedRun::new(sut, scenario, seed, &[]);
     run.plan.scenario.add_other_bugs(entries.into());

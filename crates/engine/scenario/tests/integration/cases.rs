@@ -151,7 +151,13 @@ fn every_earlier_format_gets_its_needs_and_keeps_them() {
     let listed = ", unsupported = ['p']";
     for (minor, bug, more, needs, is_mixed) in [
         (1, "sut/halt", "", r#"{ except = ["*", "p"] }"#, true),
-        (2, "apply-order/gap", "", r#"{ events = ["recovered"], except = ["*", "p"] }"#, false),
+        (
+            2,
+            "apply-order/gap",
+            "",
+            r#"{ events = ["raft.recovered"], except = ["*", "p"] }"#,
+            false,
+        ),
         (3, "sut/assertion#error", "", r#"{ assertions = ["error"], except = ["*", "p"] }"#, true),
         (4, "sut/halt", listed, r#"{ except = ["p"] }"#, false),
         (5, "durability/row-lost#users", listed, r#"{ except = ["p"], tables = ["users"] }"#, true),

@@ -123,7 +123,7 @@ impl Simulation {
     /// the lines to append to the failure's message.
     ///
     /// Different bugs can have one identity. If the saved cases `have_passed`, the failure is therefore
-    /// new, and otherwise only if none of them is about it.
+    /// new, and otherwise only if the run has none of their bugs.
     pub(super) fn save_case(
         &self,
         scenario: &Scenario,
@@ -141,8 +141,7 @@ impl Simulation {
 
         let mut saved = load_cases(&self.sut, &directory, |_| {}).unwrap_or_default();
         saved.retain(|(_, case)| {
-            case.scenario.expect.is_about(&violation.signature, &violation.message)
-                || may_be_moved_panic(case, violation)
+            has_bug(case, &report.report) || may_be_moved_panic(case, violation)
         });
         let has_same_seed = saved.iter().any(|(_, case)| case.seed == report.seed());
         if has_same_seed || !saved.is_empty() && !have_passed {

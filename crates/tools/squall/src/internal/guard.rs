@@ -82,8 +82,15 @@ impl Budget {
         // Some seeds won't count, so there must be room for one more failure than the minimum.
         let needed = needed_events(rate)?;
         let is_enough = needed / EXPECTED_FAILURES <= self.events / (MIN_EXPECTED_FAILURES + 1);
-        (rate.failed == 0 || !is_enough).then_some(needed.max(self.events))
+        (!is_usable(rate) || !is_enough).then_some(needed.max(self.events))
     }
+}
+
+/// Returns `true` if `rate` says how many seeds verify its case. One or two failures of a guard may be
+/// luck, all the more because the measurement has chosen the guard that failed most.
+pub fn is_usable(rate: &FailureRate) -> bool {
+    let min_failures = if rate.of.is_some() { MIN_EXPECTED_FAILURES } else { 1 };
+    rate.failed >= min_failures && !rate.is_mixed
 }
 
 /// Returns the budget in which a bug with this `rate` should cause enough failures, if the cost of its

@@ -21,7 +21,7 @@ use crate::printing::{format, invocation};
 pub(crate) fn warn_if_too_rare(case: &Case, run: &PlannedRun, path: &Path) -> Option<String> {
     let rate = case.failure_rate.as_ref()?;
     let events = guard::format_event_count(Budget::new(run, None).needed_for(rate)?);
-    if rate.failed >= guard::MIN_EXPECTED_FAILURES {
+    if guard::is_usable(rate) {
         return Some(format!(
             "this bug is so rare that the case may be UNTESTED, unless you verify it with \
              --max-events {events}"
@@ -49,7 +49,7 @@ pub(crate) fn describe_untested(case: &Case, result: &CaseResult) -> String {
         None => "a larger --max-events".to_owned(),
     };
     let remedy = match &case.failure_rate {
-        Some(rate) if rate.failed > 0 => format!("verify it with {limit}"),
+        Some(rate) if guard::is_usable(rate) => format!("verify it with {limit}"),
         _ if case.scenario.expect.must_fail => format!(
             "if the bug is still open, find a seed that has it with `corpus update` and {limit}"
         ),

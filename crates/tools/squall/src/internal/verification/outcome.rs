@@ -6,7 +6,7 @@ use squall_scenario::Case;
 use squall_trace::{Inconclusive, InconclusiveCause};
 
 use super::finding::{Blindness, Finding};
-use crate::internal::guard::MIN_EXPECTED_FAILURES;
+use crate::internal::guard::{MIN_EXPECTED_FAILURES, is_usable};
 
 /// The conclusion from all the seeds of a case.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -71,7 +71,7 @@ impl Findings {
     /// Returns the number of failures that the bug of `case` would have caused in the seeds that are
     /// evidence, in tenths. Returns `None` if the bug's rate is unknown.
     pub(super) fn expected_tenths(&self, case: &Case) -> Option<u64> {
-        let rate = case.failure_rate.as_ref().filter(|rate| rate.failed > 0 && !rate.is_mixed)?;
+        let rate = case.failure_rate.as_ref().filter(|rate| is_usable(rate))?;
         Some(
             rate.failed.saturating_mul(10 * self.measured_evidence) / (rate.seeds - rate.uncovered),
         )

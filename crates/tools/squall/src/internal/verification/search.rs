@@ -77,10 +77,10 @@ impl<'a> Searcher<'a> {
         let Some(guard) = self.guard(rate.guard(), false) else { return false };
 
         // Only the seeds with the needed coverage count, so it may take many more to get enough of them.
-        // A mixed rate says nothing about how many are enough.
-        let seeds_for = |seeds: u64| match rate.is_mixed {
-            true => u64::MAX,
-            false => EXPECTED_FAILURES.saturating_mul(seeds).div_ceil(rate.failed),
+        // Without a usable rate, only the budget ends the search.
+        let seeds_for = |seeds: u64| match guard::is_usable(rate) {
+            true => EXPECTED_FAILURES.saturating_mul(seeds).div_ceil(rate.failed),
+            false => u64::MAX,
         };
         let needed = seeds_for(rate.seeds - rate.uncovered);
         self.run_guard(guard, needed, seeds_for(rate.seeds), self.budget.events);

@@ -223,7 +223,9 @@ fn older_case_needs_the_part_of_a_server_that_revealed_its_bug() {
             format!("verdict = 'pass', signatures = ['{signature}'], wording = '{wording}'");
         let finding_if_declared = |name: &str| {
             finding_with(&case(&expect, "sut = 'server:a.toml'"), |report| {
-                report.tested.push((CheckId::Convergence.name(), true));
+                report.tested.extend(
+                    [CheckId::Convergence, CheckId::Durability].map(|id| (id.name(), true)),
+                );
                 report.declared_locations.insert(name.to_owned());
             })
         };
@@ -237,7 +239,7 @@ fn older_case_needs_the_part_of_a_server_that_revealed_its_bug() {
 
 #[test]
 fn pattern_must_match_the_recorded_line_or_else_the_wording() {
-    let recorded = "needs.lines = ['ERROR code 7 in the log']";
+    let recorded = "needs = { lines = ['ERROR code 7 in the log'], except = ['*'] }";
     let expect = "verdict = 'pass', signatures = ['sut/assertion#error'], \
                   wording = 'it logged a forbidden line: ERROR code*in the log'";
     for (needs, pattern, counts) in [
