@@ -86,7 +86,7 @@ fn each_field_has_a_case_that_needs_it_to_be_compared() {
     expect(&tmp, 100, RUN);
     let [role, age] = ["role", "age"].map(|field| {
         let violation = format!("--violation convergence/diverged#users.{field}");
-        add(&tmp, &format!("latest --expect pass --max-events 50k {violation}"))
+        add(&tmp, &format!("latest --expect pass --max-events 70k {violation}"))
     });
     assert_ne!(role, age);
 
@@ -156,7 +156,7 @@ fn case_of_an_observer_needs_raft_events() {
     let script = format!("{}sleep 0.5\n{}", report(role), report(assertion));
     let tmp = project("observer", 1, &format!("{SINGLE}raft-events = ['role']"), &script);
     expect(&tmp, 100, RUN);
-    add(&tmp, "latest --expect pass --max-events 50k");
+    add(&tmp, "latest --expect pass --max-events 70k");
 
     let verify = format!("corpus verify {TRUST} --max-events 30k");
     write_script(&tmp, &report(role));
@@ -172,7 +172,7 @@ fn case_of_a_forbidden_line_needs_a_pattern_that_matches_it() {
     let forbid = |pattern| format!("{SINGLE}log.forbidden.error = '{pattern}'");
     let tmp = project("pattern", 1, &forbid("ERROR"), "sleep 0.5; echo ERROR entry 7 is lost");
     expect(&tmp, 100, RUN);
-    add(&tmp, "latest --expect pass --max-events 50k");
+    add(&tmp, "latest --expect pass --max-events 70k");
 
     let verify = format!("corpus verify {TRUST} --max-events 30k");
     describe(&tmp, &forbid("ERROR*is late"));
@@ -189,7 +189,7 @@ fn known_failure_that_takes_the_place_of_a_bug_leaves_its_case_untested() {
     let script = |word| format!("sleep 0.5; echo {start} {word}; exit 1");
     let tmp = project("replaced", 1, SINGLE, &script("corrupt"));
     expect(&tmp, 100, RUN);
-    add(&tmp, "latest --expect pass --max-events 50k");
+    add(&tmp, "latest --expect pass --max-events 70k");
 
     write_script(&tmp, &script("broken"));
     tmp.write("k.toml", "[[failure]]\nname = 'a'\nreason = 'b'\nsignatures = ['sut/halt*']");

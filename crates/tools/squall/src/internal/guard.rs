@@ -356,8 +356,10 @@ pub fn measure(
     // A rate that rests on enough failures beats one that may be luck. If no seed has failed, the
     // most general guard wins.
     let measured = candidates.into_iter().filter(|candidate| candidate.sample.seeds > 0);
-    let best =
-        measured.max_by_key(|best| (best.sample.failed >= enough, best.failures_per_event(0)))?;
+    let best = measured.max_by_key(|best| {
+        let failed = best.sample.failed;
+        (failed >= enough, failed >= MIN_EXPECTED_FAILURES, best.failures_per_event(0))
+    })?;
 
     let sample = best.sample;
     record(case, best, saved, budget);
