@@ -132,9 +132,10 @@ fn every_command_leads_with_the_new_violation_that_follows_a_known_one() {
     let known = sweep.stdout.lines().rev().find_map(|line| line.trim().strip_prefix("squall "));
     assert!(run(&tmp, known.unwrap()).stdout.contains("read old"), "{sweep:?}");
 
-    // The case needs neither the known failure nor its entry.
+    // The case doesn't need the known failure, but its entry keeps that out of the case's rate.
     let case = run(&tmp, "shrink latest -o - --max-events 20k");
-    assert!(case.code == 0 && !case.stdout.contains("old"), "{case:?}");
+    assert!(case.code == 0 && !case.stdout.contains("[[assert]]"), "{case:?}");
+    assert!(case.stdout.contains("early-reply"), "{case:?}");
 }
 
 #[test]

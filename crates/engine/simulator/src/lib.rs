@@ -60,7 +60,6 @@ pub use squall_checker::exit;
 pub use squall_checker::liveness::{
     Availability, Liveness, LivenessNote, Outage, is_permanent_refusal,
 };
-pub use squall_checker::tested::optional_raft_events;
 pub use suspect::{ProbeResult, Suspect};
 pub use workload::{GeneratedOp, WorkloadGenerator, final_reads, key_name};
 pub use world::{RunReport, SkippedStep};
