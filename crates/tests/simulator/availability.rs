@@ -372,6 +372,24 @@ fn disruptive_node_is_also_isolated_if_restarts_disabled_pre_vote() {
 }
 
 #[test]
+fn node_that_a_known_panic_has_stopped_need_not_recover() {
+    let n2_panics = InjectionPoint::Effects(|_, effects| {
+        for effect in effects.iter() {
+            if let NodeEffect::Send { message, .. } = effect {
+                assert!(message.from != 2 || message.index < 20, "no room");
+            }
+        }
+    });
+    let text = "limits.duration = '2s'\n\
+                failure = [{ name = 'a', reason = 'b', signatures = ['sut/panic#*'] }]";
+    let report = run_with(n2_panics, text);
+
+    let [panic] = report.verdict.violations() else { panic!("{:?}", report.verdict) };
+    assert_eq!(panic.status.known_as(), Some("a"));
+    assert!(is_tested(&report, "durability"), "{:?}", report.tested);
+}
+
+#[test]
 fn new_member_may_not_halt_as_removed_once_it_knows_of_its_addition() {
     let leaves_at_index_60 = InjectionPoint::Effects(|_, effects| {
         let has_reached_it = effects.iter().any(|effect| {

@@ -126,7 +126,7 @@ fn entry_with_a_part_of_an_identity_gets_its_replacement() {
         let sweep =
             "sweep s.toml --seeds 1..2 -j1 --sut server:server.toml --known-failures k.toml";
         let output = expect(&tmp, 100, sweep).stdout;
-        assert!(output.contains("the known failure `a` is incomplete"), "{output}");
+        assert!(output.contains("the known failure `a` nearly matches"), "{output}");
 
         let line_of =
             |text: &str| text.lines().find(|line| line.trim().starts_with(key)).unwrap().to_owned();
@@ -223,7 +223,7 @@ fn further_lines_of_a_message_belong_to_its_identity() {
         let (first_line, _) = entry.split_once(" | ").expect("the entry has several lines");
         let quotes = if entry.contains("['wording") { r#""'"# } else { r#"\"""# };
         tmp.write("k.toml", format!("{first_line}{quotes}]"));
-        assert!(words(&tmp, 100, &sweep).contains("is incomplete"), "{entry}");
+        assert!(words(&tmp, 100, &sweep).contains("nearly matches"), "{entry}");
     }
 }
 

@@ -19,7 +19,7 @@ pub const MAX_SHUTDOWN_TIME: Nanos = 5 * SECOND;
 pub struct ExitFacts {
     /// The reason that a library's node states, or the way in which a server's process has ended.
     pub reason: HaltReason,
-    /// Whether the message of this exit names a disk error.
+    /// Whether the reason for this exit names a disk error, or is declared as a response to a recent one.
     pub names_disk_error: bool,
     /// The further evidence about a process that can't state a reason.
     pub process: Option<ProcessFacts>,

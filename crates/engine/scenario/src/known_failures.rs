@@ -19,8 +19,10 @@ use std::collections::BTreeSet;
 
 use serde_json::{Value as Json, json};
 use squall_system::Nanos;
-use squall_trace::{Circumstance, LINE_SEPARATOR, Query, Signature, SignaturePattern, Violation};
+use squall_trace::runtimes::is_built_in_message;
+use squall_trace::{Circumstance, Query, Signature, SignaturePattern, Violation, Wording};
 
+use crate::Scenario;
 use crate::expect::signature;
 use crate::syntax::quantity::format_duration;
 use crate::syntax::reader::{Reader, Table};
@@ -215,39 +217,149 @@ impl KnownFailure {
         self.name.starts_with(OTHER_FAILURES)
     }
 
-    /// Returns `true` if the entry seems to be for a violation with this `signature` and `message`, but
-    /// has only a part of its identity: its first line, the start of its wording, or `-` for the letters of a field.
-    #[must_use]
-    pub fn is_incomplete_for(&self, signature: &Signature, message: &str) -> bool {
-        /// The fewest words in a wording that has been cut. An apostrophe splits a word in two.
-        const MIN_CUT_WORDS: usize = 16;
-        const MAX_COLUMNS: usize = 16;
+    /// Returns the lines that would make the entry match a violation with this `signature` and `message`,
+    /// if the entry seems to be for that violation. See [`Scenario::replacements_for`].
+    fn replacement_for(&self, signature: &Signature, message: &str) -> Vec<String> {
+        let stored = self.events.iter().find_map(Query::wording);
+        let changes = IdentityChange::between(&self.signatures, stored, signature, message);
 
-        if !self.signatures.iter().any(|pattern| pattern.matches(signature)) {
-            let ascii = signature.replace(|c: char| !c.is_ascii(), "-").parse();
-            let matches = |ascii| self.signatures.iter().any(|pattern| pattern.matches(&ascii));
-            return ascii.is_ok_and(matches);
+        let mut lines = Vec::new();
+        if changes.signature {
+            lines.push(signatures_line(signature, message));
         }
+        if changes.wording {
+            let others = self.events.iter().filter(|filter| filter.wording().is_none());
+            lines.extend(events_line(signature, message, others.map(Query::as_str)));
+        }
+        lines
+    }
 
-        let Some(whole) = signature.wording(message) else { return false };
-        self.events.iter().filter_map(Query::wording).any(|wording| {
-            // The first line may itself contain the separator, between the columns of a log.
-            let mut line_ends = message.match_indices(LINE_SEPARATOR).take(MAX_COLUMNS);
-            if whole != *wording
-                && line_ends
-                    .any(|(end, _)| signature.wording(&message[..end]).as_ref() == Some(wording))
-            {
-                return true;
-            }
-
-            let words = wording.as_str().split(|c: char| !c.is_alphabetic());
-            let is_long = words.filter(|word| !word.is_empty()).count() >= MIN_CUT_WORDS;
-            is_long && whole != *wording && whole.as_str().starts_with(wording.as_str())
-        })
+    /// Returns the lines of an entry that select only the failure with this `signature` and `message`.
+    #[must_use]
+    pub fn identity_lines(signature: &Signature, message: &str) -> Vec<String> {
+        let mut lines = vec![signatures_line(signature, message)];
+        lines.extend(events_line(signature, message, []));
+        lines
     }
 
     /// Returns all of the entry's filters.
     pub(crate) fn filters(&self) -> impl Iterator<Item = &Query> {
         self.events.iter().chain(&self.earlier).chain(&self.absent)
     }
+}
+
+impl Scenario {
+    /// Returns a remark for each stored identity that seems to be for a new violation with this `signature`
+    /// and `message`, but doesn't match it: those of the known failures, and that of a case's own bug.
+    ///
+    /// That happens if a panic moves to another line, or a release of Squall quotes more or less of a
+    /// message. Only the user knows whether it is the same bug, so the violation stays new.
+    #[must_use]
+    pub fn replacements_for(&self, signature: &Signature, message: &str) -> Vec<String> {
+        let mut replacements = Vec::new();
+        for entry in &self.known_failures {
+            let subject = format!("the known failure `{}`", entry.name);
+            replacements.push((subject, entry.replacement_for(signature, message)));
+        }
+
+        let stored = self.expect.wording.as_ref();
+        let changes = IdentityChange::between(&self.expect.signatures, stored, signature, message);
+        let mut lines = Vec::new();
+        if changes.signature {
+            lines.push(format!("signatures = [{}]", quote(signature)));
+        }
+        if changes.wording {
+            lines.push(format!("wording = {}", quote(Wording::of(message).as_str())));
+        }
+        replacements.push(("`expect`".to_owned(), lines));
+
+        replacements.retain(|(_, lines)| !lines.is_empty());
+        Vec::from_iter(replacements.iter().map(|(subject, lines)| {
+            format!("{subject} nearly matches; if this is its bug, use:\n{}", lines.join("\n"))
+        }))
+    }
+}
+
+/// The parts of a stored identity that must change for it to match a violation.
+#[derive(Default)]
+struct IdentityChange {
+    signature: bool,
+    wording: bool,
+}
+
+impl IdentityChange {
+    /// Compares the `patterns` and the `stored` wording with a violation. Nothing is to change if they
+    /// match it, or seem to be for another failure.
+    fn between(
+        patterns: &[SignaturePattern],
+        stored: Option<&Wording>,
+        signature: &Signature,
+        message: &str,
+    ) -> Self {
+        let wording = signature.wording(message);
+        let change = IdentityChange {
+            signature: !patterns.iter().any(|pattern| pattern.matches(signature)),
+            wording: stored.is_some() && stored != wording.as_ref(),
+        };
+
+        // A signature without a wording is Squall's own, and may only differ in its digits or its script.
+        let is_near = |pattern: &SignaturePattern| match wording {
+            Some(_) => is_similar(pattern, signature),
+            None => words(pattern).eq(words(signature)),
+        };
+        let has_near_signature = !change.signature || patterns.iter().any(is_near);
+        let is_same_failure = match (stored, &wording) {
+            (None, _) => has_near_signature,
+            (Some(stored), Some(wording)) => {
+                stored == wording
+                    || has_near_signature && is_similar(stored.as_str(), wording.as_str())
+            }
+            (Some(_), None) => false,
+        };
+        if is_same_failure { change } else { IdentityChange::default() }
+    }
+}
+
+/// Returns whether one text has all the words of the other, in the same order. A word may be cut short.
+fn is_similar(first: &str, second: &str) -> bool {
+    let contains = |whole, part| {
+        let mut remaining = words(whole);
+        words(part).all(|word| remaining.any(|other| other.starts_with(word)))
+    };
+    contains(first, second) || contains(second, first)
+}
+
+fn words(text: &str) -> impl Iterator<Item = &str> {
+    text.split(|c: char| !c.is_ascii_alphabetic()).filter(|word| !word.is_empty())
+}
+
+/// Returns an entry's line for the signature of a violation.
+///
+/// Any edit moves a library's panic to another line. The entry therefore leaves the number out, unless the
+/// message is the runtime's own, and would be the same for other bugs in that file.
+fn signatures_line(signature: &Signature, message: &str) -> String {
+    let exact = SignaturePattern::from(signature.clone());
+    let pattern = match exact.panic_on_any_line() {
+        Some(any_line) if !is_built_in_message(message) => any_line,
+        _ => exact,
+    };
+    format!("signatures = [{}]", quote(&pattern))
+}
+
+/// Returns an entry's line that requires the wording of a violation, if it has one, and `other` evidence.
+fn events_line<'a>(
+    signature: &Signature,
+    message: &str,
+    other: impl IntoIterator<Item = &'a str>,
+) -> Option<String> {
+    let literal =
+        |filter: &str| if filter.contains('\'') { quote(filter) } else { format!("'{filter}'") };
+    let mut filters = vec![literal(&signature.wording(message)?.to_filter())];
+    filters.extend(other.into_iter().map(literal));
+    Some(format!("events = [{}]", filters.join(", ")))
+}
+
+/// Formats `text` as a TOML string. JSON's escapes are valid there too.
+fn quote(text: &str) -> String {
+    Json::from(text).to_string()
 }

@@ -252,6 +252,7 @@ pub(crate) type MaybeErrorText = Maybe<ErrorText>;
 pub(crate) type DeclaredKinds = Unhashed<NonDefault<KindList>>;
 pub(crate) type HostFacts = NonDefault<Facts>;
 pub(crate) type HostTexts = Unhashed<Texts>;
+pub(crate) type Remarks = Unhashed<NonDefault<Texts>>;
 pub(crate) type NonEmptyText = NonDefault<Text>;
 pub(crate) type DeclaredText = Unhashed<NonDefault<Text>>;
 pub(crate) type DeclaredNumber = Unhashed<MaybeNumber>;
@@ -768,6 +769,9 @@ struct ViolationWire {
     key: Option<String>,
     /// A one-sentence description of the violation.
     msg: String,
+    /// Squall's own remarks, which are no part of the failure's identity.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    remarks: Vec<String>,
     /// The recovery deadline in nanoseconds, if the violation is that the cluster has missed it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     deadline: Option<u64>,
@@ -798,6 +802,7 @@ impl ViolationWire {
             status: found.status.clone(),
             key: found.key.clone(),
             msg: found.message.clone(),
+            remarks: found.remarks.clone(),
             deadline: found.deadline,
             at: found.at,
             event: found.happened.map(|moment| moment.seq),
@@ -822,6 +827,7 @@ impl ViolationWire {
             status: self.status,
             key: self.key,
             message: self.msg,
+            remarks: self.remarks,
             deadline: self.deadline,
             at: self.at,
             happened: self.event.zip(self.event_t).map(|(seq, at)| crate::Moment { seq, at }),

@@ -20,7 +20,7 @@ use crate::codec::{
     DeclaredText, ErrorText, Fault, Flag, Flatten, Hex, HostTexts, KindTable, LogEntries,
     MaybeErrorText, MaybeFault, MaybeFlag, MaybeName, MaybeNode, MaybeNumber, MaybePeer,
     MaybeSource, MaybeText, MessageType, Name, NativeName, Nested, Node, NonEmptyNodes,
-    NonEmptyText, Number, OpAnnotations, OpFields, OpRef, Peer, Received, ReportedHex,
+    NonEmptyText, Number, OpAnnotations, OpFields, OpRef, Peer, Received, Remarks, ReportedHex,
     ReportedTerm, Request, Sent, SentTo, SummaryFields, Text, Texts, Variations, ViolationFields,
     fields, first,
 };
@@ -294,6 +294,8 @@ events! {
             summary: CowStr = NonEmptyText,
             /// The exit status and the output that explains it, or the response.
             detail: Box<str> = ErrorText,
+            /// Squall's advice on a server's exit, in case it is a violation.
+            remarks: Vec<String> = Remarks,
         },
         /// An attempt of an operation is passed to a server, as an HTTP request or as a line for the
         /// client program.
@@ -512,6 +514,8 @@ events! {
             summary: CowStr = Text,
             /// The runtime's message.
             detail: Box<str> = ErrorText,
+            /// Squall's advice, in case the thread's death is a violation.
+            remarks: Vec<String> = Remarks,
             /// Whether the preceding `check.exempt` event exempts it.
             exempt: bool = DeclaredFlag,
         },

@@ -24,7 +24,7 @@
 //! | `"checksum\|corrupt"` | the same, with either text. A `\|` next to a space is plain text |
 //! | `"\"level\":\"error\""` | the same, with a double quote for each `\"` |
 //! | `"^level=(error\|fatal)"` | the same, with a group of alternatives, at the start of the message. A `$` marks its end |
-//! | `wording:"entry*is lost"` | violations whose message has exactly this [constant text](Wording) |
+//! | `wording:"entry*is lost"` | violations whose message has exactly this [`Wording`] |
 //!
 //! A system's log records have the kind `k:log`, and also match `node:`, `seq:`, `t:` and text. So do
 //! the lines of a server, which are events and can therefore trigger faults.

@@ -105,12 +105,11 @@ impl Signature {
         SignaturePattern::from(self.clone()).has_symptom()
     }
 
-    /// Returns the constant text of a violation's `message`, if different failures can share this
+    /// Returns the wording of a violation's `message`, if different failures can share this
     /// signature and only differ in that text.
     ///
     /// That is so if the message quotes the system under test, or a scenario's assertion that has no
-    /// name. Any other message is Squall's own account of one kind of violation. A
-    /// [hint](crate::Violation::add_hint) is not part of the wording.
+    /// name. Any other message is Squall's own account of one kind of violation.
     #[must_use]
     pub fn wording(&self, message: &str) -> Option<Wording> {
         let has_location = self.0.contains('#');
@@ -120,9 +119,6 @@ impl Signature {
             CheckId::Assertion => !has_location,
             _ => false,
         };
-
-        let hinted = message.strip_prefix('[').and_then(|rest| rest.split_once("] "));
-        let message = hinted.map_or(message, |(_hint, message)| message);
         is_quotation.then(|| Wording::of(message))
     }
 

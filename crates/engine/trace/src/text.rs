@@ -290,12 +290,13 @@ pub fn describe_event(kind: &EventKind) -> String {
             format!("{nodes} are left idle for {}", format_duration(*duration))
         }
         EventKind::DiskContents { found, .. } => disk_contents(found),
-        EventKind::Violation { found } => match found.happened {
-            Some(Moment { at, .. }) => {
-                format!("{} at {}: {}", found.label(), format_time(at), found.message)
-            }
-            None => format!("{}: {}", found.label(), found.message),
-        },
+        EventKind::Violation { found } => {
+            let time = found.happened.map(|Moment { at, .. }| format!(" at {}", format_time(at)));
+            let remarks =
+                found.remarks.iter().map(|text| format!(" [{}]", text.replace('\n', " ")));
+            let remarks = String::from_iter(remarks);
+            format!("{}{}: {}{remarks}", found.label(), time.unwrap_or_default(), found.message)
+        }
     }
 }
 

@@ -10,6 +10,11 @@ use squall_system::{Nanos, NodeId};
 use crate::check_id::{CheckCategory, CheckId};
 use crate::signature::{Circumstance, Signature, Wording};
 
+/// The remark on a server's exit that is only named after its last line. Unrelated exits may share that
+/// line, so no known failure is suggested for it.
+pub const LAST_LINE_REMARK: &str = "This is only the server's last line, which every exit may log, so \
+    Squall suggests no known failure. Set `log.fatal` to a pattern for the lines that give the reason.";
+
 /// The description of a check, as declared with [`check!`](crate::check!).
 #[derive(Clone, Copy, Debug)]
 pub struct Check {
@@ -190,6 +195,9 @@ pub struct Violation {
     pub key: Option<String>,
     /// A one-sentence description of what happened.
     pub message: String,
+    /// Squall's own remarks on a message that quotes the system under test. Unlike that message, they are
+    /// no part of the failure's identity. Any further line of a remark is text to copy.
+    pub remarks: Vec<String>,
     /// The recovery deadline (`limits.recovery-deadline`) in nanoseconds, if the violation is that
     /// the cluster has missed it.
     pub deadline: Option<Nanos>,
@@ -217,6 +225,7 @@ impl Violation {
             status: Status::New,
             key: None,
             message: message.into(),
+            remarks: Vec::new(),
             deadline: None,
             at: 0,
             happened: None,
@@ -278,7 +287,7 @@ impl Violation {
         self.signature.label(&self.circumstances)
     }
 
-    /// Returns the constant text of the message, if that quotes the system under test. Together with the
+    /// Returns the wording of the message, if that quotes the system under test. Together with the
     /// signature, it identifies the failure.
     #[must_use]
     pub fn wording(&self) -> Option<Wording> {
@@ -287,10 +296,20 @@ impl Violation {
 
     /// Puts a likely explanation before the message, without changing the failure's identity.
     pub fn add_hint(&mut self, hint: &str) {
-        self.message = match self.wording() {
-            Some(_) => format!("[{}] {}", hint.replace("] ", "]"), self.message),
-            None => format!("{hint}. {}", self.message),
-        };
+        match self.wording() {
+            Some(_) => self.remarks.insert(0, hint.to_owned()),
+            None => self.message = format!("{hint}. {}", self.message),
+        }
+    }
+
+    /// Continues the message with a `clause`, such as `; n4 is in the tier "web"`. If that would change the
+    /// failure's identity, the clause becomes a remark instead.
+    pub fn add_clause(&mut self, clause: &str) {
+        if self.signature.wording("").is_none() {
+            self.message += clause;
+        } else if !clause.is_empty() {
+            self.remarks.push(clause.trim_start_matches([',', ';', ' ']).to_owned());
+        }
     }
 
     /// Returns the check that failed, or `None` if it is unknown.

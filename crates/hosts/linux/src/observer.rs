@@ -57,7 +57,7 @@ pub trait Observer {
     fn note(&mut self, _remark: &str) {}
 
     /// Records that the simulated disk has returned an error.
-    fn disk_failed(&mut self) {}
+    fn disk_failed(&mut self, _now: Nanos) {}
 
     /// Records that a thread has [stalled](crate::Kernel::set_stall).
     fn thread_stalled(&mut self, _thread: u64, _place: StallPlace<'_>) {}

@@ -171,6 +171,8 @@ pub(crate) struct ExpectedExits {
     /// The status with which an ordinary graceful stop ends.
     pub(crate) stop_status: Option<i32>,
     pub(crate) lines: Vec<Pattern>,
+    /// The wordings of the reasons that are only exempt soon after a disk error.
+    pub(crate) after_disk_error: Vec<String>,
 }
 
 /// The way in which operations are performed.

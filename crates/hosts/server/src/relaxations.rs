@@ -37,6 +37,8 @@ squall_system::named! {
         AutoJoin = "auto-join",
         /// The listed exits are no failures.
         ExpectedExits = "expected-exits",
+        /// The listed exits are no failures soon after a disk error.
+        DiskErrorExits = "disk-error-exits",
         /// A graceful stop may end with another status.
         StopStatus = "stop-status",
         /// A node may exit once its removal has been requested.
@@ -167,6 +169,7 @@ impl Server {
             RelaxingKey::ExpectedExits => {
                 key.format_if(!exits.statuses.is_empty() || !exits.lines.is_empty())
             }
+            RelaxingKey::DiskErrorExits => key.format_if(!exits.after_disk_error.is_empty()),
             RelaxingKey::RemovedLine => key.format_if(!description.log.removed.is_empty()),
             RelaxingKey::RestartAfterDiskError => {
                 key.format_if(description.restart_after_disk_error)

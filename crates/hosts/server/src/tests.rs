@@ -6,6 +6,7 @@ mod cost;
 mod defects;
 mod duties;
 mod exemptions;
+mod exits;
 mod faults;
 mod functions;
 mod host;

@@ -3,6 +3,7 @@
 use std::process::ExitStatus;
 
 use squall_system::diagnostics::format_truncated;
+use squall_trace::runtimes::{is_built_in_message, without_thread};
 use squall_trace::severity::Level;
 use squall_trace::{LINE_SEPARATOR, Wording, abridge};
 
@@ -45,14 +46,24 @@ fn go_panic<'a>(lines: &[&'a str]) -> Option<Found<'a>> {
     let is_start = |line: &&str| line.starts_with("panic: ") || line.starts_with("fatal error: ");
     let start = lines.iter().position(is_start)?;
 
-    let frames =
-        lines[start..].iter().filter_map(|line| line.strip_prefix('\t')?.split(' ').next());
-    let mut frames = frames.filter(|frame| frame.contains(".go:"));
-    let is_helper = |frame: &&str| {
-        ["runtime/", "log/log.go", "/logger.go"].iter().any(|part| frame.contains(part))
+    let is_helper = |path: &str| {
+        ["runtime/", "log/log.go", "/logger.go"].iter().any(|part| path.contains(part))
     };
-    let place = frames.find(|frame| !is_helper(frame)).unwrap_or_default();
+    let place = lines[start..].windows(2).find_map(|frame| {
+        let path = frame[1].strip_prefix('\t')?.split(' ').next()?;
+        (path.contains(".go:") && !is_helper(path)).then(|| without_build_directory(path, frame[0]))
+    });
+    let place = place.unwrap_or_default();
     Some((place.to_owned(), until(&lines[start..], &["goroutine ", "[signal ", "runtime stack:"])))
+}
+
+/// Returns only the file of a Go `function` if the directory in its `path` is not named after its package or
+/// a module's version. That directory is then the checkout, which may have any name.
+fn without_build_directory<'a>(path: &'a str, function: &str) -> &'a str {
+    let Some((directory, file)) = short_path(path).split_once('/') else { return path };
+    let is_stable =
+        !path.starts_with('/') || directory.contains('@') || function.contains(directory);
+    if is_stable { path } else { file }
 }
 
 fn rust_panic<'a>(lines: &[&'a str]) -> Option<Found<'a>> {
@@ -83,6 +94,7 @@ fn python_exception<'a>(lines: &[&'a str]) -> Option<Found<'a>> {
 }
 
 /// Parses the last exception of Java or JavaScript into its message and causes, without the stacks.
+/// If the message is the runtime's own, the innermost frame remains, because nothing else identifies the bug.
 fn java_exception<'a>(lines: &[&'a str]) -> Option<Found<'a>> {
     let is_indented = |line: &str| line.starts_with([' ', '\t']);
     let is_frame = |line: &&str| is_indented(line) && line.trim_start().starts_with("at ");
@@ -93,8 +105,12 @@ fn java_exception<'a>(lines: &[&'a str]) -> Option<Found<'a>> {
 
     let end = lines.iter().rposition(is_frame)?;
     let start = lines[..end].iter().rposition(is_start)?;
-    let message = lines[start..].iter().copied().filter(|line| !is_indented(line));
-    Some((String::new(), message.collect()))
+    let mut message = vec![without_thread(lines[start])];
+    message.extend(lines[start + 1..].iter().filter(|line| !is_indented(line)));
+    if is_built_in_message(lines[start]) {
+        message.extend(lines[start..].iter().copied().find(is_frame));
+    }
+    Some((String::new(), message))
 }
 
 /// Returns the `lines` other than the log records that are at most a warning. The last line alone may
@@ -143,6 +159,11 @@ mod tests {
         let python = "Traceback:\n  File \"/a/x.py\", line 9, in f\n    d[k]\nKeyError: 'k'\n";
         for (stderr, place, suffix) in [
             (go, "v3@v3.7.0/log.go:324", ": panic: tocommit(7) is out of range"),
+            (
+                "panic: a\ngoroutine 1 [running]:\nmain.put()\n\t/tmp/kv/main.go:7",
+                "main.go:7",
+                ": panic: a",
+            ),
             (rust, "src/main.rs:1", ": no key"),
             (python, "x.py:9", ": KeyError: 'k'"),
             ("bad entry {state:lost,next:0x7f}", "", ": bad entry state:lost,next"),
@@ -171,11 +192,11 @@ mod tests {
                 &format!(
                     "Exception in thread \"a\" Gap\n{java}\nCaused by: b\n{java}\n\t... 1 more"
                 ),
-                "Exception in thread \"a\" Gap | Caused by: b",
+                "Gap | Caused by: b",
             ),
             (
                 "kv.js:7\nTypeError: a\n    at put (kv.js:7:1)\n\nNode.js v26",
-                "TypeError: a | Node.js v26",
+                "TypeError: a | Node.js v26 | at put (kv.js:7:1)",
             ),
         ] {
             let message = Crash::new(ExitStatus::from_raw(2 << 8), stderr).message;

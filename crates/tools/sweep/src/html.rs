@@ -246,6 +246,10 @@ fn triage(summary: &SweepSummary, group: &FailureGroup) -> String {
         html += &note(&format!("This has only occurred after {head}, which may be unrelated."));
     }
 
+    if !group.remarks.is_empty() {
+        html +=
+            &format!("<pre>{}</pre>", escape(&crate::format_remarks(&group.remarks, 0).join("\n")));
+    }
     if !group.longer_deadline.is_empty() {
         html += &format!("<pre>{}</pre>", escape(&group.longer_deadline.join("\n")));
     }
@@ -256,7 +260,7 @@ fn triage(summary: &SweepSummary, group: &FailureGroup) -> String {
         html += &note(&format!("Reason: {}", entry.reason));
     } else if group.status == Status::New && group.sig.is_symptom() {
         html += &note(SYMPTOM_HINT);
-    } else if group.status == Status::New {
+    } else if group.status == Status::New && !group.entries(summary).is_empty() {
         html += &format!(
             "{}<pre><code>{}</code></pre>",
             note(ENTRY_HINT),

@@ -76,3 +76,4 @@ pub use shard::{Shard, ShardError};
 pub use summary::SweepSummary;
 pub use summary::WORKER_FAILURE_SIGNATURES;
 pub use summary::summary_schema;
+pub use triage::format_remarks;

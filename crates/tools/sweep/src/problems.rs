@@ -142,7 +142,7 @@ fn failure(summary: &SweepSummary, group: &FailureGroup) -> Problem {
     let mut lines = group.commands(&summary.program);
     lines.extend(group.explain.clone());
     lines.extend_from_slice(&group.longer_deadline);
-    lines.extend_from_slice(&group.replacements);
+    lines.extend(crate::format_remarks(&group.remarks, 6));
 
     Problem {
         title: format!("{} in {runs} of {scenarios}{order}", group.label()),
@@ -158,7 +158,7 @@ fn failure(summary: &SweepSummary, group: &FailureGroup) -> Problem {
     }
 }
 
-/// Describes the failures of `group` whose constant text differs from that of its example.
+/// Describes the failures of `group` whose wording differs from that of its example.
 fn other_messages(group: &FailureGroup) -> Vec<String> {
     let others = &group.distinct_failures()[1..];
 

@@ -2,8 +2,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use squall_trace::CheckId;
-
 use crate::run_record::{RunId, RunRecord, ViolationRecord};
 
 /// The most runs that a sentence names.
@@ -14,8 +12,6 @@ const MAX_NAMED_RUNS: usize = 4;
 pub(crate) struct Remaining {
     /// The runs with each other new label.
     others: BTreeMap<String, BTreeSet<RunId>>,
-    /// The runs in which the failure has stopped a node, but which have no stall.
-    stopped: BTreeSet<RunId>,
 }
 
 impl Remaining {
@@ -24,28 +20,13 @@ impl Remaining {
         for other in run.new_violations().filter(|other| other.label() != violation.label()) {
             self.others.entry(other.label()).or_default().insert(run.run_id());
         }
-
-        // A new failure ends a run before its health check, but a known one doesn't.
-        let is_stall = |other: &ViolationRecord| other.sig.check() == Some(CheckId::Liveness);
-        if matches!(violation.sig.kind(), "halt" | "panic" | "hung")
-            && !run.new_violations().any(is_stall)
-        {
-            self.stopped.insert(run.run_id());
-        }
     }
 
-    /// Returns a sentence for each failure that would or may remain.
+    /// Returns a sentence for each failure that would remain.
     pub(crate) fn describe(&self) -> Vec<String> {
         let mut sentences = Vec::new();
         for (label, runs) in &self.others {
             sentences.push(format!("This leaves {label} in {}.", name_runs(runs)));
-        }
-        if !self.stopped.is_empty() {
-            sentences.push(format!(
-                "If the node can't start again, this also reveals a stall, such as \
-                 liveness/not-converged, in {}.",
-                name_runs(&self.stopped)
-            ));
         }
         sentences
     }

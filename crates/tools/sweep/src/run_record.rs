@@ -90,6 +90,9 @@ pub struct ViolationRecord {
     pub subject: String,
     /// A description of what happened.
     pub message: String,
+    /// Squall's own remarks, which are no part of the failure's identity.
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    pub remarks: Vec<String>,
     /// The recovery deadline in nanoseconds, if the violation is that the cluster has missed it.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub deadline: Option<u64>,
@@ -204,6 +207,7 @@ impl From<&Violation> for ViolationRecord {
             status: violation.status.clone(),
             subject: violation.subject().to_string(),
             message: violation.message.clone(),
+            remarks: violation.remarks.clone(),
             deadline: violation.deadline,
             t: (violation.at > 0).then_some(violation.at),
             event: violation.happened.map(|moment| moment.seq),

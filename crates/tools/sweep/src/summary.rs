@@ -218,10 +218,9 @@ pub struct FailureGroup {
     /// For a stall, the lines that say how to repeat the run with a longer deadline.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub longer_deadline: Vec<String>,
-    /// The lines that give the replacement for a known failure which has only a part of this failure's
-    /// identity, and therefore doesn't match it.
+    /// Squall's remarks on the example, and the replacement for each known failure that nearly matches.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
-    pub replacements: Vec<String>,
+    pub remarks: Vec<String>,
     /// The sentences that say which failures of these runs would remain if this one were known.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub remaining: Vec<String>,

@@ -13,8 +13,9 @@
 use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
-use squall_scenario::KnownFailure;
+use squall_scenario::{KnownFailure, Scenario};
 use squall_trace::text::shell_quote;
+use squall_trace::violation::LAST_LINE_REMARK;
 use squall_trace::{CheckCategory, Circumstance, Signature, Status, Wording};
 
 use crate::format::wrap_text;
@@ -78,12 +79,12 @@ impl<'a> Triage<'a> {
     }
 
     fn groups_with(&self, example: fn(&Tally) -> &Example) -> Vec<FailureGroup> {
-        let scenarios = self.manifest.scenarios.iter().flat_map(ManifestScenario::parse);
-        let known = Vec::from_iter(scenarios.flat_map(|scenario| scenario.known_failures));
+        let scenarios =
+            Vec::from_iter(self.manifest.scenarios.iter().flat_map(ManifestScenario::parse));
 
         let summarize = |tally| {
             let mut group = group(self.manifest, tally, example(tally));
-            group.replacements = group.replacements_for(&known);
+            group.remarks.extend(group.replacements(&scenarios));
             (group, &tally.earlier)
         };
         arrange(self.tallies.values().map(summarize).collect())
@@ -261,7 +262,7 @@ fn group(manifest: &SweepManifest, tally: &Tally, example: &Example) -> FailureG
             .filter(|_| manifest.tests_server()),
         explanation: violation.explanation.clone(),
         longer_deadline,
-        replacements: Vec::new(),
+        remarks: violation.remarks.clone(),
         remaining: tally.remaining.describe(),
         reproduce,
         earliest,
@@ -333,8 +334,12 @@ impl FailureGroup {
     }
 
     /// Returns the lines of the entries for the list of known failures that match only this group's
-    /// failures. There are none for a symptom. A comment says which failures will remain.
+    /// failures, unless those [can't be identified](is_identified). A comment says which failures will remain.
     pub(crate) fn entries(&self, summary: &SweepSummary) -> Vec<String> {
+        if !is_identified(&self.sig, &self.remarks) {
+            return Vec::new();
+        }
+
         let name = self.unused_name(summary);
         let mut lines = Vec::new();
         for (number, (message, run)) in (1..).zip(self.distinct_failures()) {
@@ -350,30 +355,16 @@ impl FailureGroup {
         lines
     }
 
-    /// Returns the lines that say how to correct the `known` failures that have only a part of the
-    /// identity of one of this group's failures.
-    fn replacements_for(&self, known: &[KnownFailure]) -> Vec<String> {
-        if self.status != Status::New {
-            return Vec::new();
+    /// Returns the remarks on the known failures of the `scenarios` that nearly match this group's failures.
+    fn replacements(&self, scenarios: &[Scenario]) -> BTreeSet<String> {
+        let mut remarks = BTreeSet::new();
+        if self.status == Status::New {
+            for (message, _) in self.distinct_failures() {
+                let of = |scenario: &Scenario| scenario.replacements_for(&self.sig, message);
+                remarks.extend(scenarios.iter().flat_map(of));
+            }
         }
-
-        let mut lines = Vec::new();
-        for (message, _) in self.distinct_failures() {
-            let Some(entry) =
-                known.iter().find(|entry| entry.is_incomplete_for(&self.sig, message))
-            else {
-                continue;
-            };
-            let name = &entry.name;
-            lines.push(format!(
-                "the known failure `{name}` is incomplete; if this is its bug, use:"
-            ));
-            lines.push(match self.sig.wording(message) {
-                Some(wording) => format!("  {}", events_line(&wording)),
-                None => format!("  signatures = [{}]", quote(&self.sig)),
-            });
-        }
-        lines
+        remarks
     }
 
     /// Returns a name that differs from those of the known failures and of the earlier new ones.
@@ -386,6 +377,19 @@ impl FailureGroup {
     }
 }
 
+/// Returns the lines that show a failure's `remarks` in a terminal, where they are indented by `column`.
+#[must_use]
+pub fn format_remarks(remarks: &[String], column: usize) -> Vec<String> {
+    let mut lines = Vec::new();
+    for remark in remarks {
+        let (sentence, to_copy) = remark.split_once('\n').unwrap_or((remark, ""));
+        let wrapped = wrap_text(&sentence.replace(char::is_control, " "), column, column);
+        lines.extend(wrapped.lines().map(|line| line.trim_start().to_owned()));
+        lines.extend(to_copy.lines().map(|line| format!("  {line}")));
+    }
+    lines
+}
+
 impl ViolationRecord {
     /// Returns the signature and the circumstances, such as `sut/halt#bad-page (damage)`.
     #[must_use]
@@ -395,14 +399,15 @@ impl ViolationRecord {
 }
 
 impl RunRecord {
-    /// Returns the lines of an entry for the list of known failures for each new signature, except
-    /// for symptoms.
+    /// Returns the lines of an entry for the list of known failures for each new signature that
+    /// identifies a bug.
     #[must_use]
     pub fn suggested_entries(&self) -> Vec<String> {
         let run = self.run_id();
         let mut lines = Vec::new();
         for Occurrence { violation, position, .. } in occurrences(self) {
-            if violation.status == Status::New {
+            if violation.status == Status::New && is_identified(&violation.sig, &violation.remarks)
+            {
                 let name = format!("{}-{}-{position}", suggested_name(&violation.sig), run.seed);
                 lines.extend(entry(
                     &name,
@@ -417,10 +422,15 @@ impl RunRecord {
     }
 }
 
-/// Returns the lines of an entry for the list of known failures that matches a violation of `run`.
+/// Returns whether the signature and the wording of a violation with these `remarks` identify one bug.
 ///
-/// There are none for a symptom, such as a stall. An entry with only its signature would hide every
-/// other bug with that symptom, and Squall can't know which events identify this one.
+/// Those of a symptom, such as a stall, don't, and neither does the last line of a server. Their entry would
+/// hide other bugs, and Squall can't know which events identify this one.
+fn is_identified(signature: &Signature, remarks: &[String]) -> bool {
+    !signature.is_symptom() && !remarks.iter().any(|remark| remark == LAST_LINE_REMARK)
+}
+
+/// Returns the lines of an entry for the list of known failures that matches a violation of `run`.
 fn entry(
     name: &str,
     run: &RunId,
@@ -428,29 +438,17 @@ fn entry(
     circumstances: &[Circumstance],
     message: &str,
 ) -> Vec<String> {
-    if signature.is_symptom() {
-        return Vec::new();
-    }
-
     let reason = format!("Found by seed {} of {}.", run.seed, run.scenario);
     let mut lines = vec![
         "[[failure]]".to_owned(),
         format!("name = {}", quote(name)),
         format!("reason = {}", quote(&reason)),
-        format!("signatures = [{}]", quote(signature)),
     ];
-    lines.extend(signature.wording(message).as_ref().map(events_line));
+    lines.extend(KnownFailure::identity_lines(signature, message));
     if let Some(circumstance) = circumstances.first() {
         lines.push(format!("circumstance = {}", quote(circumstance.name())));
     }
     lines
-}
-
-/// Returns the line of an entry that requires `wording`.
-fn events_line(wording: &Wording) -> String {
-    let filter = wording.to_filter();
-    let filter = if filter.contains('\'') { quote(&filter) } else { format!("'{filter}'") };
-    format!("events = [{filter}]")
 }
 
 /// Returns the words of the signature after its check, joined by hyphens.

@@ -45,16 +45,16 @@ impl Checker {
     /// Adds the facts about servers that a reader needs to the message of a violation.
     pub fn add_server_context(&self, violation: &mut Violation) {
         if self.has_operator && violation.is(AnomalyKind::StaleRead) {
-            violation.message += advice::STALE_READS;
+            violation.add_clause(advice::STALE_READS);
         }
 
         // The events of a second group that starts late look like those of a restarted node.
         if let Some((at, node)) = self.servers.raft_restart.filter(|(at, _)| *at <= violation.at) {
-            violation.message += &format!(
+            violation.add_clause(&format!(
                 "; n{node} reported `recovered` again at {}, which counts as a restart of its Raft \
                  node (if that was a second group, see guide/several-groups.md in the book)",
                 format_time(at)
-            );
+            ));
         }
 
         // The servers' logs use their own IDs.
@@ -77,7 +77,7 @@ impl Checker {
             }
         }
         if !names.is_empty() {
-            violation.message += &format!(" [{}]", names.join(", "));
+            violation.add_clause(&format!(" [{}]", names.join(", ")));
         }
     }
 

@@ -16,7 +16,7 @@ invariant! {
     Sut needs Start {
         /// a node or a server's thread panicked; the signature ends in `#` and the source location, or a server's message
         Panic = "panic" from [],
-        /// a node halted or refused to start; the signature ends in `#` and the reason, or a server's fatal message
+        /// a node halted or refused to start; the signature ends in `#` and the reason
         Halt = "halt" from [],
         /// an `always!` condition was false, or a server logged a forbidden line; the signature ends in `#` and its name
         Assertion = "assertion" from [],
@@ -49,16 +49,10 @@ pub(crate) fn report_panic(
     violations.add(found.with_events(&[(node, seq)]));
 }
 
-/// Reports the death of a server's thread, for which there is no exemption.
-pub(crate) fn report_thread_panic(
-    seq: u64,
-    node: NodeId,
-    summary: &str,
-    detail: &str,
-    violations: &mut ViolationLog,
-) {
+/// Returns the violation for the death of a server's thread.
+pub(crate) fn thread_panic(seq: u64, node: NodeId, summary: &str, detail: &str) -> Violation {
     let found = Violation::new(Kind::Panic, format!("a thread of n{node} died: {detail}"));
-    violations.add(found.with_location(summary).with_events(&[(node, seq)]));
+    found.with_location(summary).with_events(&[(node, seq)])
 }
 
 /// Reports a failed `always!` in application code.
@@ -98,7 +92,9 @@ pub(crate) struct HaltCheck {
 #[derive(Debug)]
 struct Exit {
     summary: String,
+    /// The exit status and the reason, without anything that differs between two such exits.
     detail: String,
+    remarks: Vec<String>,
 }
 
 impl HaltCheck {
@@ -116,8 +112,12 @@ impl HaltCheck {
                 self.declared.remove(*node);
                 self.rejoining.remove(*node);
             }
-            EventKind::ProgramExit { node: node @ 1.., summary, detail, .. } => {
-                let exit = Exit { summary: summary.to_string(), detail: detail.to_string() };
+            EventKind::ProgramExit { node: node @ 1.., summary, detail, remarks, .. } => {
+                let exit = Exit {
+                    summary: summary.to_string(),
+                    detail: detail.to_string(),
+                    remarks: remarks.clone(),
+                };
                 self.exits.insert(*node, exit);
             }
             _ => {}
@@ -144,11 +144,12 @@ impl HaltCheck {
 
     /// Returns the violation for a server that never becomes ready.
     pub(crate) fn not_ready(&self, node: NodeId) -> Violation {
-        let Some(Exit { summary, detail }) = self.exits.get(&node) else {
+        let Some(Exit { summary, detail, remarks }) = self.exits.get(&node) else {
             return Violation::new(Liveness::NotReady, format!("n{node} has not become ready"));
         };
         let message = format!("n{node} exits whenever it tries to join ({detail})");
-        Violation::new(Liveness::NotReady, message).with_location(summary)
+        let found = Violation::new(Liveness::NotReady, message).with_location(summary);
+        Violation { remarks: remarks.clone(), ..found }
     }
 
     /// Returns whether a fault may have asked `node` to stop.
@@ -182,7 +183,8 @@ impl HaltCheck {
         }
 
         let events = [(node, seq)];
-        let summary = self.exits.get(&node).map(|exit| exit.summary.as_str());
+        let exit = self.exits.get(&node);
+        let summary = exit.map(|exit| exit.summary.as_str());
 
         let objection = match reason {
             HaltReason::ProtocolError => {
@@ -200,8 +202,10 @@ impl HaltCheck {
             _ => "",
         };
 
+        let detail = exit.map_or(detail, |exit| &exit.detail);
         let message = format!("n{node} stopped ({}){objection}: {detail}", reason.name());
-        let found = Violation::new(Kind::Halt, message);
+        let mut found = Violation::new(Kind::Halt, message);
+        found.remarks.extend(exit.iter().flat_map(|exit| exit.remarks.clone()));
         violations.add(found.with_location(summary.unwrap_or(reason.name())).with_events(&events));
     }
 }

@@ -64,3 +64,51 @@ fn entry_for_a_symptom_is_broad_unless_it_has_evidence() {
         assert_eq!(entries[0].is_broad(), is_broad, "{text}");
     }
 }
+
+/// Returns the lines of the entry that Squall suggests for a library's panic.
+fn identity(line: u32, message: &str) -> String {
+    let signature = format!("sut/panic#kv.rs:{line}").parse().unwrap();
+    KnownFailure::identity_lines(&signature, message).join("\n")
+}
+
+#[test]
+fn suggested_entry_only_keeps_the_line_of_a_message_that_is_the_runtimes_own() {
+    for own in ["no room", "assertion failed: a < b", "AssertionError: no room"] {
+        assert_eq!(identity(7, own), identity(8, own));
+    }
+    for built_in in [
+        "called `Option::unwrap()` on a `None` value",
+        "assertion `left == right` failed\n  left: 1",
+        "the process ended with exit status: 1: AssertionError",
+        "panic: runtime error: index out of range [3]",
+    ] {
+        assert_ne!(identity(7, built_in), identity(8, built_in));
+    }
+}
+
+#[test]
+fn stored_identity_that_nearly_matches_gets_its_replacement() {
+    let replacement = |stored: &str, signature: &str, message: &str| {
+        let scenario = parse_scenario("s", &format!("about = 's'\n{stored}"), &[]).unwrap();
+        let remarks = scenario.replacements_for(&signature.parse().unwrap(), message);
+        remarks.first().map(|remark| remark.split_once('\n').unwrap().1.to_owned())
+    };
+    let entry = |lines: &str| format!("[[failure]]\nname = 'a'\nreason = 'b'\n{lines}");
+
+    let unwrap = "called `Option::unwrap()` on a `None` value";
+    let moved = |signature| replacement(&entry(&identity(7, unwrap)), signature, unwrap);
+    assert_eq!(moved("sut/panic#kv.rs:8").unwrap(), r#"signatures = ["sut/panic#kv.rs:8"]"#);
+    assert_eq!(moved("sut/panic#kv.rs:7"), None);
+
+    // The entry keeps its other evidence.
+    let stored =
+        entry("signatures = ['sut/halt']\nevents = ['k:log a', 'wording:\"main: no log\"']");
+    let events = replacement(&stored, "sut/halt", "no log").unwrap();
+    assert_eq!(events, r#"events = ['wording:"no log"', 'k:log a']"#);
+    assert_eq!(replacement(&stored, "sut/halt", "no vote"), None);
+
+    let case = "expect = { verdict = 'fail', signatures = ['sut/halt#jan-no-log'] }";
+    let signatures = replacement(case, "sut/halt#no-log", "no log").unwrap();
+    assert_eq!(signatures, r#"signatures = ["sut/halt#no-log"]"#);
+    assert_eq!(replacement(case, "sut/halt#no-vote", "no vote"), None);
+}

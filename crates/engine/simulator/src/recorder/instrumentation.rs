@@ -25,6 +25,8 @@ pub struct ThreadPanic {
     pub summary: String,
     /// The runtime's message.
     pub detail: String,
+    /// Squall's advice, in case the thread's death is a violation.
+    pub remarks: Vec<String>,
 }
 
 /// The probability that an enabled `buggify!` fault point fires, in parts per million. FoundationDB

@@ -38,7 +38,7 @@ pub(super) fn unstable_leader(
 
 /// Returns a violation unless a leader has committed its whole log, and the healed members have
 /// applied it. If there is a `target`, the entries after that index don't count. The
-/// `damaged` nodes are right to stay down.
+/// `damaged` nodes are right to stay down, and Squall itself keeps down those that have failed.
 pub(super) fn missing_recovery(
     cluster: &Cluster,
     healed: NodeSet,
@@ -61,8 +61,9 @@ pub(super) fn missing_recovery(
     }
 
     // Every healed member must have caught up with it.
-    let lost =
-        cluster.ids(|node| !node.is_up() && (node.is_destroyed || damaged.contains(node.id)));
+    let lost = cluster.ids(|node| {
+        !node.is_up() && (node.is_destroyed || node.has_failed || damaged.contains(node.id))
+    });
     let members = status.voters.union(status.learners).intersection(healed).difference(lost);
     members.iter().find_map(|id| {
         let message = describe_lag(cluster, id, leader, &status, target)?;

@@ -37,6 +37,7 @@ any_fields!(Violation {
     status,
     key,
     message,
+    remarks,
     deadline,
     at,
     happened,

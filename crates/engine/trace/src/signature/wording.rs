@@ -1,4 +1,4 @@
-//! The constant text of a message, which tells apart failures that share a signature.
+//! The wording of a message, which tells apart failures that share a signature.
 
 use std::fmt;
 
@@ -11,17 +11,22 @@ const BYTES_PER_LETTER: usize = 16;
 /// The text between the lines of a message that a violation quotes.
 pub const LINE_SEPARATOR: &str = " | ";
 
-/// The names in the timestamps of log lines.
-const DATE_WORDS: [&str; 19] = [
-    "Jan", "Feb", "Mar", "Apr", "May", "Jun", "Jul", "Aug", "Sep", "Oct", "Nov", "Dec", "Mon",
-    "Tue", "Wed", "Thu", "Fri", "Sat", "Sun",
-];
+/// The names in the timestamps of log lines. Each may be abbreviated to three or more letters.
+const DATE_WORDS: &str = "January February March April May June July August September October \
+    November December Monday Tuesday Wednesday Thursday Friday Saturday Sunday UTC GMT";
 
-/// The constant text of a message: the parts that stay the same whenever one statement prints it.
+/// The extensions of the source files whose paths compilers put into messages.
+const SOURCE_EXTENSIONS: [&str; 9] = ["c", "cc", "cpp", "go", "h", "hpp", "js", "py", "rs"];
+
+/// The endings that Squall's remark on a node's ID has in the wordings that users have stored.
+const STORED_REMARKS: [&str; 2] = ["*has the ID*formerly", "*has the ID"];
+
+/// The wording of a message: the parts that stay the same whenever one statement prints it.
 ///
 /// A signature only has a message's first words and no operators, so `applied <= commit` and
-/// `applied != commit` share one. Their wordings differ. Words with digits, such as times, nodes and
-/// indexes, are left out, because they differ between two occurrences of the same failure.
+/// `applied != commit` share one. Their wordings differ. Dates, the directory of a build and words with
+/// digits, such as nodes and indexes, are left out, because they differ between two occurrences of the
+/// same failure.
 ///
 /// ```
 /// use squall_trace::Wording;
@@ -35,7 +40,7 @@ const DATE_WORDS: [&str; 19] = [
 pub struct Wording(String);
 
 impl Wording {
-    /// Returns the constant text of `message`.
+    /// Returns the wording of `message`.
     #[must_use]
     pub fn of(message: &str) -> Wording {
         let message = message.replace(char::is_control, " ");
@@ -54,13 +59,38 @@ impl Wording {
         // Drop the padding and the punctuation around numbers, so that `[1, 2]` equals `[1, 2, 3]`.
         let is_filler = |c: char| c.is_whitespace() || ".,:;|()[]{}\\".contains(c);
         let pieces = pieces.iter().map(|piece| piece.trim_matches(is_filler));
-        Wording(Vec::from_iter(pieces.filter(|piece| !piece.is_empty())).join("*"))
+        let text = Vec::from_iter(pieces.filter(|piece| !piece.is_empty())).join("*");
+
+        let without_remark = STORED_REMARKS.iter().find_map(|remark| text.strip_suffix(remark));
+        Wording(without_remark.unwrap_or(&text).to_owned())
     }
 
     /// Creates a wording from the text that it is displayed as.
     #[must_use]
     pub fn from_text(text: &str) -> Wording {
-        Wording(text.replace('"', ""))
+        Wording::of(&text.replace('"', ""))
+    }
+
+    /// Returns whether `text` has this wording. A `*` at its start or end stands for any further words.
+    #[must_use]
+    pub fn fits(&self, text: &str) -> bool {
+        let Wording(part) = Wording::of(text);
+        match (text.starts_with('*'), text.ends_with('*')) {
+            (false, false) => self.0 == part,
+            (false, true) => self.0.starts_with(&part),
+            (true, false) => self.0.ends_with(&part),
+            (true, true) => self.0.contains(&part),
+        }
+    }
+
+    /// Returns whether `word` is part of a date, such as `Jan` or `PM`.
+    #[must_use]
+    pub fn is_date(word: &str) -> bool {
+        let word = word.trim_matches('.');
+        let is_name = word.len() >= 3
+            && word.starts_with(char::is_uppercase)
+            && DATE_WORDS.split(' ').any(|name| name.starts_with(word));
+        is_name || matches!(word, "AM" | "PM")
     }
 
     /// Returns the text with a `*` for each variable part. Users' known failures and cases contain this,
@@ -83,11 +113,11 @@ impl fmt::Display for Wording {
     }
 }
 
-/// Shortens a message of the system under test whose constant text has more than `max_letters`.
+/// Shortens a message of the system under test whose wording has more than `max_letters`.
 ///
 /// Two long messages may only differ in the part that is left out, and must still count as different
 /// failures. That part is therefore replaced by a checksum of the whole message's [`Wording`], spelled
-/// in letters so that it is constant text itself. The numbers in a message don't count toward the
+/// in letters so that it is part of the wording itself. The numbers in a message don't count toward the
 /// limit, so two occurrences of one failure are cut at the same words.
 ///
 /// ```
@@ -143,7 +173,10 @@ fn tokens(text: &str) -> impl Iterator<Item = &str> {
 }
 
 fn is_variable(word: &str) -> bool {
-    word.contains(|c: char| c.is_ascii_digit()) || DATE_WORDS.contains(&word)
+    let extension = word.trim_end_matches('.').rsplit_once('.').map_or("", |(_, end)| end);
+    let is_build_path = (word.starts_with('/') || word.starts_with("../"))
+        && SOURCE_EXTENSIONS.contains(&extension);
+    word.contains(|c: char| c.is_ascii_digit()) || Wording::is_date(word) || is_build_path
 }
 
 #[cfg(test)]
@@ -161,7 +194,7 @@ mod tests {
     }
 
     #[test]
-    fn only_constant_text_tells_messages_apart() {
+    fn only_the_wording_tells_messages_apart() {
         for (first, second, is_same) in [
             ("applied <= commit", "applied != commit", false),
             ("applied < commit", "applied <= commit", false),
@@ -172,12 +205,33 @@ mod tests {
             ("日志12损坏", "快照12损坏", false),
             ("日志12损坏", "日志7损坏", true),
             ("Tue Jan  5 10:00:01 FATAL\tbad", "Wed Feb 17 09:12:44 FATAL\tbad", true),
+            ("January 5, 2027 9:00:01 AM bad", "December 31, 2026 11:59:01 PM bad", true),
+            ("/home/ann/kv/log.c:7: no vote", "/build/log.c:9: no vote", true),
+            ("no /data/wal", "no /data/snap", false),
             ("voters [1, 2] in 3µs", "voters [1, 2, 3] in 1.5ms", true),
             ("no /data/abcd-12ef/wal", "no /data/9f00-beef/wal", true),
             (r#"{"ts":1.5,"msg":"no vote"}"#, r#"{"ts":22.25,"msg":"no vote"}"#, true),
         ] {
             assert_eq!(Wording::of(first) == Wording::of(second), is_same, "{first}");
             assert_eq!(selects(&Wording::of(first), second), is_same, "{first}");
+        }
+    }
+
+    #[test]
+    fn stored_wording_loses_the_parts_that_are_variable() {
+        for stored in ["UTC*no vote", "no vote*has the ID", "no vote*has the ID*formerly"] {
+            assert_eq!(Wording::from_text(stored), Wording::of("no vote"));
+        }
+    }
+
+    #[test]
+    fn text_must_cover_a_wording_unless_it_has_a_star_at_that_end() {
+        let wording = Wording::of("cannot sync segment 7 of alpha");
+        for text in ["cannot sync segment*of alpha", "cannot sync*", "*of alpha", "*segment 9*"] {
+            assert!(wording.fits(text), "{text}");
+        }
+        for text in ["cannot sync", "of alpha", "cannot*alpha", "*sync"] {
+            assert!(!wording.fits(text), "{text}");
         }
     }
 

@@ -39,6 +39,8 @@ const KEEPS_CACHE: Habit = Habit("KEEPS_CACHE");
 const EXITS_IF_DAMAGED: Habit = Habit("EXITS_IF_DAMAGED");
 /// A node stays out of service after a disk error, instead of exiting.
 const HANGS_AFTER_DISK_ERROR: Habit = Habit("HANGS_AFTER_DISK_ERROR");
+/// A node exits after a disk error without naming it.
+const HIDES_DISK_ERROR: Habit = Habit("HIDES_DISK_ERROR");
 /// A node creates its Raft node again after a panic, and logs nothing.
 pub(crate) const CATCHES_PANICS: Habit = Habit("CATCHES_PANICS");
 /// A graceful stop ends with status 1.
@@ -200,6 +202,9 @@ pub(crate) fn on_waiting_to_join() {
 
 /// Runs the habits of a node whose disk has failed, before it exits.
 pub(crate) fn on_disk_error(error: &io::Error) {
+    if HIDES_DISK_ERROR.is_on() {
+        fatal("the storage has failed");
+    }
     if HANGS_AFTER_DISK_ERROR.is_on() {
         println!("ERROR out of service: {error}");
         loop {

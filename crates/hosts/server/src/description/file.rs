@@ -213,6 +213,10 @@ pub(super) struct DescriptionFile {
     /// The exits that the server makes on purpose, to be restarted by its supervisor. Each is an exit
     /// status, or a pattern for a line that directly precedes the exit.
     pub(super) expected_exits: Option<ExpectedExitList>,
+    /// The reasons with which the server stops for a disk error, if they don't name it. Each is only exempt
+    /// within 5 s of such an error. It must cover the whole message, unless it starts or ends with `*`.
+    #[serde(default)]
+    pub(super) disk_error_exits: Vec<Text>,
     /// The exit status with which the server ends an ordinary graceful stop, if that is neither 0 nor
     /// 143. It exempts no other exit.
     pub(super) stop_status: Option<u8>,
@@ -388,8 +392,8 @@ pub(super) struct LogTable {
     pub(super) ready: Option<Patterns>,
     /// The line with which a node explains that it exits because it was removed from the cluster.
     pub(super) removed: Option<Patterns>,
-    /// The line that gives the reason for an exit, if Squall picks the wrong one. It names the
-    /// failure, and may precede the exit by up to 5 s.
+    /// The line that gives the reason for an exit, if it has no fatal level. It names the failure, and
+    /// may precede the exit by up to 5 s. Without it, Squall can only quote the server's last line.
     pub(super) fatal: Option<Patterns>,
     /// Lines by name that a node must never log, unless it has read damaged data. Each fails the
     /// run as `sut/assertion#NAME`.

@@ -12,6 +12,7 @@ use squall_system::server_contract::Replacement;
 use squall_system::{
     Capabilities, Nanos, OptionSpec, PortableSettings, RaftEventKinds, Role, SystemOptions as _,
 };
+use squall_trace::Wording;
 use toml::de::DeTable;
 
 use super::file::{
@@ -645,6 +646,15 @@ impl Reader {
     fn expected_exits(&mut self, file: &DescriptionFile) -> ExpectedExits {
         let stop_status = file.stop_status.map(i32::from);
         let mut exits = ExpectedExits { stop_status, ..ExpectedExits::default() };
+        for text in &file.disk_error_exits {
+            let reason = text.0.get_ref();
+            if !Wording::of(reason).as_str().contains(char::is_alphabetic) {
+                let label = "expected words without digits that tell this reason from others";
+                self.error("S017", text.0.span(), "the text matches almost any reason", label);
+            }
+            exits.after_disk_error.push(reason.clone());
+        }
+
         let Some(ExpectedExitList(list)) = &file.expected_exits else { return exits };
 
         for exit in list.get_ref() {

@@ -288,7 +288,7 @@ impl ServerNode {
         }
 
         // Older errors don't explain the coming exit, unless the disk has already caused a shutdown.
-        if !machine.log.borrow().has_disk_error {
+        if machine.log.borrow().disk_error_at.is_none() {
             machine.log.borrow_mut().record_work(machine.kernel.now());
         }
 

@@ -2,8 +2,8 @@
 //!
 //! [`log`] receives every stream. It passes Raft events to [`event_stream`], and the results of
 //! assertions to [`assertions`]. All other lines are text, in which [`log_lines`], [`repeats`] and
-//! [`thread_panics`] look for trouble, and [`flood`] limits their amount. When a process ends, [`exit`]
-//! weighs its last words, and [`message`] quotes them.
+//! [`thread_panics`] look for trouble, and [`flood`] limits their amount. When a process ends,
+//! [`message`] finds the reason among its last lines, and [`exit`] weighs it.
 
 mod assertions;
 mod event_stream;
@@ -11,7 +11,7 @@ pub(super) mod exit;
 mod flood;
 pub(super) mod log;
 pub(super) mod log_lines;
-mod message;
+pub(super) mod message;
 pub(super) mod own_ids;
 mod repeats;
 mod thread_panics;

@@ -47,9 +47,15 @@ fn first_start(steps: &str) -> String {
 
 /// Runs a server that meets a full disk at 110 ms, and then runs `reaction`. Its store needs no
 /// further space, so it keeps acknowledging writes.
-fn after_disk_error(reaction: &str, keys: &str) -> Run {
+pub(super) fn after_disk_error(reaction: &str, keys: &str) -> Run {
+    after_disk_error_within("2s", reaction, keys)
+}
+
+/// Runs the server of [`after_disk_error`] with another recovery `deadline`.
+pub(super) fn after_disk_error_within(deadline: &str, reaction: &str, keys: &str) -> Run {
     let steps = format!("sleep 0.11; {{ echo x > file; }} 2> /dev/null; {reaction}");
-    run(&scripted(&first_start(&steps), keys), 1, FULL_DISK, &[("limits.recovery-deadline", "2s")])
+    let settings = [("limits.recovery-deadline", deadline)];
+    run(&scripted(&first_start(&steps), keys), 1, FULL_DISK, &settings)
 }
 
 #[test]
@@ -57,14 +63,10 @@ fn exit_after_a_disk_error_must_name_the_error() {
     let panic = |message: &str| format!("echo 'panic: {message}'; exit 2");
     for reaction in [
         "kill -STOP $!; echo ERROR no space left; sleep 1; echo INFO stopped; exit 1",
-        "echo cannot append: no space left; echo exiting; exit 1",
-        "echo ERROR cannot save: no space left; echo FATAL cannot continue; exit 1",
-        "echo ERROR cannot save: no space left; echo ERROR storage failure, giving up; exit 1",
-        "echo ERROR cannot save: no space left; echo FATAL cannot save, so we must stop; exit 1",
-        "echo ERROR cannot save; echo java.io.IOException: No space left on device; \
-         echo '  at Log.append(Log.java:7)'; echo FATAL cannot continue; exit 1",
+        "kill -STOP $!; echo FATAL no space left; sleep 1; echo exiting; exit 1",
         "echo 'Exception in thread \"main\" java.io.SyncFailedException: sync failed'; exit 1",
-        "echo 'OSError: [Errno 28]'; echo The above exception was the direct cause; \
+        "echo 'Traceback (most recent call last):'; echo '  File \"kv.py\", line 3, in save'; \
+         echo 'OSError: [Errno 28]'; echo The above exception was the direct cause; \
          echo '  File \"kv.py\", line 7, in put'; echo RuntimeError; exit 1",
         "kill -STOP $!; echo FATAL no space left; sleep 0.2; kill -ABRT $$",
         "sleep 0.15; echo 'fatal: No space left on device'; exit 1",
@@ -80,50 +82,18 @@ fn exit_after_a_disk_error_must_name_the_error() {
         ("echo fatal: bad index; exit 1", "bad-index"),
         ("echo ERROR no space left; echo FATAL bad index; exit 1", "bad-index"),
         ("printf 'ERROR no space left\\nFATAL bad index\\n'; exit 1", "bad-index"),
-        (
-            "echo ERROR no space left; echo FATAL bad index, giving up; exit 1",
-            "bad-index-giving-up",
-        ),
+        ("echo ERROR no space left; echo FATAL cannot continue; exit 1", "cannot-continue"),
+        ("echo cannot append: no space left; echo exiting; exit 1", "exiting"),
         ("echo ERROR no space left; echo FATAL журнал повреждён; exit 1", "журнал-повреждён"),
         ("echo ERROR no space left; sleep 0.03; echo FATAL bad index; exit 1", "bad-index"),
         ("echo ERROR no space left; echo INFO retrying; echo FATAL bad index; exit 1", "bad-index"),
         (&format!("echo ERROR no space left; {}", panic("bad index")), "bad-index"),
         ("kill -STOP $!; echo ERROR no space left; sleep 1; echo bad index; exit 1", "bad-index"),
-        ("echo No space left on device; sleep 0.15; exit 1", "no-space-left-on-device"),
+        ("echo No space left on device; sleep 0.15; exit 1", "exit"),
         (&format!("echo No space left on device; {}", panic("bad index")), "bad-index"),
         ("echo assertion failed; kill -ABRT $$", "assertion-failed"),
     ] {
         after_disk_error(reaction, "").assert_fails(&format!("sut/halt#{summary} (disk-error)"));
-    }
-}
-
-#[test]
-fn logged_disk_error_exempts_no_bug_that_is_logged_as_fatal() {
-    let after_error = |reaction: &str| {
-        after_disk_error(&format!("echo ERROR cannot save: no space left; {reaction}"), "")
-    };
-    let exception = |text: &str| {
-        format!("echo FATAL cannot continue; echo {text}; echo '  at Log.put(Log.java:7)'; exit 1")
-    };
-
-    for reaction in [
-        "echo FATAL cannot continue; kill -ABRT $$",
-        &exception("java.io.IOException: No space left on device"),
-    ] {
-        after_error(reaction).assert_exempt(Exemption::DiskErrorExit);
-    }
-
-    for reaction in [
-        &exception("java.lang.IllegalStateException: the log has gaps"),
-        "echo FATAL TypeError: entry is undefined; echo '    at put (kv.js:7:1)'; exit 1",
-        "echo FATAL assertion failed: index == last; exit 1",
-        "echo F0101 log.cc:7] Check failed: index == last; kill -ABRT $$",
-        "echo Fatal glibc error: cannot get entropy; kill -ABRT $$",
-        "echo Fatal Python error: could not acquire lock; kill -ABRT $$",
-        "echo FATAL ERROR: JavaScript heap out of memory; kill -ABRT $$",
-    ] {
-        let signature = after_error(reaction).signature();
-        assert!(signature.starts_with("sut/halt#"), "{reaction}: {signature}");
     }
 }
 
@@ -359,10 +329,7 @@ fn declared_fatal_line_only_explains_the_exit_that_it_announces() {
     for (ending, summary) in [
         ("sleep 0.11; echo bad index; exit 1", "bad-index"),
         ("kill -STOP $!; sleep 5.1; echo bad index; exit 1", "bad-index"),
-        (
-            "kill -STOP $!; sleep 0.15; echo bad index; exec FIXTURE crash abort",
-            "bad-index-in-server-fixture-linux-crash",
-        ),
+        ("kill -STOP $!; sleep 0.15; echo bad index; exec FIXTURE crash abort", "bad-index"),
         ("echo 'put: Assertion `ok` failed.'; kill -ABRT $$", "put-assertion-ok-failed"),
     ] {
         with(ending).assert_fails(&format!("sut/halt#{summary} (disk-error)"));
@@ -508,8 +475,8 @@ fn only_declared_exits_are_restarted() {
     with("echo the clock went back; echo FATAL bad index; kill -ABRT $$")
         .assert_fails("sut/halt#bad-index");
     with("echo FATAL the clock went back; kill -ABRT $$").assert_exempt(Exemption::DeclaredExit);
-    with("echo the clock went back; exec FIXTURE crash abort")
-        .assert_fails("sut/halt#the-clock-went-back-in-server-fixture-linux-crash");
+    with("echo the clock went back; echo bad index; exec FIXTURE crash abort")
+        .assert_fails("sut/halt#bad-index");
     with("exit 76").assert_fails("sut/halt#exit");
     with("echo the clock went back; sleep 0.15; exit 1").assert_fails("sut/halt#exit");
     with(&format!("{NIL_DEREFERENCE}; exit 75")).assert_fails("sut/halt#runtime-nil-dereference");
@@ -856,10 +823,10 @@ fn thread_that_dies_has_the_exemptions_of_an_exit() {
     after_disk_error(&unrelated, "expected-exits = ['bad term']")
         .assert_exempt(Exemption::DeclaredExit);
 
-    // Neither an unfinished line nor an exempt exit hides the death of another thread.
+    // Neither an unfinished line nor a fatal one hides the death of another thread.
     let steps = "printf busy; echo 'Exception in thread \"a\" kv.GapException: bad term'; \
                  echo FATAL no space left; exit 1";
-    assert!(after_disk_error(steps, "").signature().starts_with("sut/panic#bad-term"));
+    assert!(after_disk_error(steps, "").signature().starts_with("sut/halt#bad-term"));
 
     let later_exit = format!("{named}; sleep 0.15; echo fatal: bad index; exit 1");
     assert!(after_disk_error(&later_exit, "").signature().starts_with("sut/halt#bad-index"));

@@ -180,15 +180,6 @@ fn interrupted_first_start_has_its_own_signature_and_can_be_ruled_out() {
 }
 
 #[test]
-fn signature_names_the_cause_instead_of_a_final_summary() {
-    let script = "[ -e once ] && { printf '%s\\n' 'error: unrelated' starting 'error: bad record' \
-                  'failed to configure' 'startup failed'; exit 1; }\n\
-                  : > once; sync; exec FIXTURE rename";
-    let crash = "[[fault]]\ncrash = { at = '200ms', for = '1ms', node = 'n1' }";
-    assert_eq!(run(&scripted(script, ""), 1, crash, &[]).signature(), "sut/halt#bad-record");
-}
-
-#[test]
 fn damage_counts_only_once_it_is_read() {
     let script = "[ -e padding ] || echo unread > padding; sync; exec FIXTURE mmap";
     let with = |files: &str| {

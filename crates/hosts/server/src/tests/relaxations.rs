@@ -29,6 +29,7 @@ fn examples(key: RelaxingKey) -> (&'static str, &'static str) {
         RelaxingKey::StaleReads => ("stale-reads = true", "stale-reads = false"),
         RelaxingKey::AutoJoin => ("auto-join = true", "auto-join = false"),
         RelaxingKey::ExpectedExits => ("expected-exits = ['lease expired']", ""),
+        RelaxingKey::DiskErrorExits => ("disk-error-exits = ['no sync']", "disk-error-exits = []"),
         RelaxingKey::StopStatus => ("stop-status = 1", ""),
         RelaxingKey::RemovedLine => ("log.removed = 'removed'", ""),
         RelaxingKey::RestartAfterDiskError => {

@@ -24,7 +24,12 @@ const EXIT_READINGS: &str = "\nFor a server, this is usually a bug, even after a
     A server may also exit by design, for its supervisor to restart it. If the code that logs the \
     message shows that, list the message in the description's `expected-exits`. That exempts every \
     exit with this message, whatever its cause. If every graceful stop ends with the same unusual \
-    status, set `stop-status` instead.\n";
+    status, set `stop-status` instead.\n\n\
+    A server is right to stop for a disk error, but its reason must name that error. If the code shows \
+    that only a failing disk causes the message, list it in `disk-error-exits`. A library's node should \
+    halt with the reason `disk-failed`.\n\n\
+    Without a panic or a fatal level, Squall only has the server's last line, which may be the same for \
+    every exit. Set `log.fatal` to a pattern for the lines that give the reason.\n";
 
 /// Runs `squall explain`.
 pub(crate) fn explain(word: &str, context: &Context) -> Result<u8, CommandError> {

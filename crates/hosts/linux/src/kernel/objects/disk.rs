@@ -124,7 +124,7 @@ impl Kernel {
     fn finish_change(&mut self, finished: Finished<Option<(Call, Continuation)>>) {
         let Finished { waiter, result, has_disk_failed } = finished;
         if has_disk_failed {
-            self.observer.borrow_mut().disk_failed();
+            self.observer.borrow_mut().disk_failed(self.now());
             self.disk.stores.guard.trip();
         }
 

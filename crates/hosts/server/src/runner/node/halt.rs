@@ -3,16 +3,24 @@
 use std::collections::BTreeSet;
 
 use squall_linux::{EndedChild, Exit};
-use squall_simulator::exit::{ExitContext, ExitFacts, Judgment, ProcessFacts, Stage, judge};
+use squall_simulator::exit::{
+    ExitContext, ExitFacts, Judgment, MAX_SHUTDOWN_TIME, ProcessFacts, Stage, judge,
+};
 use squall_simulator::operator::ThreadPanic;
 use squall_system::{Halt, HaltReason, Nanos};
-use squall_trace::{AppliedExemption, EventKind, Exemption, Signature};
+use squall_trace::runtimes::is_runtime_error;
+use squall_trace::violation::LAST_LINE_REMARK;
+use squall_trace::{AppliedExemption, EventKind, Exemption, Signature, Wording};
 
 use super::machine::{NodeMachine, Phase};
 use crate::runner::deployment::lifecycle::Lifecycle;
 use crate::runner::deployment::readiness::Milestone;
-use crate::runner::output::exit::{is_success, shell_status};
+use crate::runner::output::exit::{LastWords, is_success, shell_status};
 use crate::runner::output::log_lines::words_of;
+use crate::runner::output::message::{Reason, Source};
+
+const NO_REASON_REMARK: &str = "The server has logged no reason. If a warning or an earlier line gives \
+    one, set `log.fatal` to a pattern for it.";
 
 /// Returns the halt for a server's end, and gives the simulator the evidence to judge it.
 pub(super) fn halt_for(machine: &mut NodeMachine, exit: Exit) -> Halt {
@@ -39,21 +47,9 @@ pub(super) fn halt_for(machine: &mut NodeMachine, exit: Exit) -> Halt {
     };
     let facts = exit_facts(machine, &exit, machine.kernel.fatal_fault(), stage, 0);
 
-    // Describe the exit, with the function in which a crash or a panic has occurred.
-    let mut detail = machine.kernel.explain(exit.clone());
-    if exit == Exit::Signal(libc::SIGPIPE) {
-        detail += " (SIGPIPE: it wrote to a closed connection or pipe)";
-    }
-    if matches!(facts.reason, HaltReason::Crashed | HaltReason::Aborted) {
-        let logged = machine.log.borrow().top_frame(machine.kernel.now());
-        if let Some(function) = logged.as_deref().or(machine.kernel.crash_site()) {
-            detail += &format!(" (top frame: `{function}`)");
-        }
-    }
-
     // Leave the judgment to the simulator, which knows the faults that may justify the exit.
-    let event = exit_event(machine, &exit, &detail);
-    machine.deployment.reporter.explain_halt(machine.id, facts, event);
+    let detail = machine.kernel.explain(exit.clone()) + &describe_place(machine, &exit, &words);
+    machine.deployment.reporter.explain_halt(machine.id, facts, exit_event(machine, &exit));
     Halt { reason: facts.reason, detail }
 }
 
@@ -173,16 +169,13 @@ pub(super) fn report_thread_panics(machine: &NodeMachine, now: Nanos) {
 
     let panics = machine.log.borrow_mut().thread_panics.take_due(due);
     for output in panics {
-        let summary = output.summary();
-        let detail = output.detail();
-
         // Treat the thread as a worker process that has failed with these words.
         let exit = Exit::Status(1);
-        let words = output.last_words();
+        let (words, detail) = output.last_words();
         let expected = &machine.deployment.config.description.expected_exits;
         let facts = ExitFacts {
-            reason: words.reason(&exit, false),
-            names_disk_error: machine.log.borrow().has_disk_error && words.names_disk_error(),
+            reason: words.halt_reason(&exit, false),
+            names_disk_error: is_due_to_disk(machine, &words, &exit),
             process: Some(ProcessFacts {
                 stage: Stage::Child,
                 is_declared: words.is_among(expected, &exit, None),
@@ -190,7 +183,9 @@ pub(super) fn report_thread_panics(machine: &NodeMachine, now: Nanos) {
             }),
         };
 
-        let panic = ThreadPanic { facts, summary, detail };
+        let remarks = Vec::from_iter(advise_declaration(machine, &words, &exit));
+        let summary = words.reason.map(|reason| reason.summary).unwrap_or_default();
+        let panic = ThreadPanic { facts, summary, detail, remarks };
         machine.deployment.reporter.report_thread_panic(machine.id, panic);
     }
 }
@@ -212,7 +207,7 @@ pub(super) fn exempt_failed_join(machine: &mut NodeMachine, exit: &Exit) -> bool
     }
 
     let detail = machine.kernel.explain(exit.clone());
-    machine.deployment.report(exit_event(machine, exit, &detail));
+    machine.deployment.report(exit_event(machine, exit));
     exempt(machine, Exemption::JoinRetry, exit, &detail);
     true
 }
@@ -220,7 +215,8 @@ pub(super) fn exempt_failed_join(machine: &mut NodeMachine, exit: &Exit) -> bool
 fn exempt(machine: &NodeMachine, exemption: Exemption, exit: &Exit, detail: &str) {
     let detail = format!("on n{}, {detail}", machine.id);
     let applied = AppliedExemption::new(exemption, [machine.id], detail);
-    let excused = Signature::of_sut("halt", &summarize_exit(machine, exit));
+    let words = machine.log.borrow_mut().last_words(exit, 0, machine.kernel.now());
+    let excused = Signature::of_sut("halt", &summarize_exit(machine, exit, &words));
     machine.deployment.report(applied.excusing(&excused).into());
 }
 
@@ -233,8 +229,7 @@ fn exit_facts(
     started_at: Nanos,
 ) -> ExitFacts {
     let expected = &machine.deployment.config.description.expected_exits;
-    let mut log = machine.log.borrow_mut();
-    let words = log.last_words(exit, started_at, machine.kernel.now());
+    let words = machine.log.borrow_mut().last_words(exit, started_at, machine.kernel.now());
     let status = shell_status(exit);
     let is_ordinary_stop = machine.phase == Phase::Stopping
         && expected.stop_status == Some(status)
@@ -242,55 +237,136 @@ fn exit_facts(
         && words.is_orderly(exit);
 
     ExitFacts {
-        reason: words.reason(exit, fault.is_some()),
-        names_disk_error: log.has_disk_error && words.names_disk_error(),
+        reason: words.halt_reason(exit, fault.is_some()),
+        names_disk_error: is_due_to_disk(machine, &words, exit),
         process: Some(ProcessFacts {
             stage,
             status: if is_success(status) { 0 } else { status },
             is_declared: is_ordinary_stop || words.is_among(expected, exit, fault),
-            claims_removal: log.claims_removal(),
+            claims_removal: machine.log.borrow().claims_removal(),
             has_exception: words.has_exception(),
         }),
     }
 }
 
-/// Adds the function in which a process has crashed to the `summary` of its exit, if that is known.
-fn with_crash_site(machine: &NodeMachine, summary: String) -> String {
-    match machine.kernel.crash_site() {
-        Some(function) => format!("{summary}-in-{}", words_of(function)),
-        None => summary,
+/// Returns the wording by which `disk-error-exits` can list an exit, if that follows a recent disk error.
+fn wording_after_disk_error(
+    machine: &NodeMachine,
+    words: &LastWords,
+    exit: &Exit,
+) -> Option<Wording> {
+    let age = machine.kernel.now() - machine.log.borrow().disk_error_at?;
+    if age > MAX_SHUTDOWN_TIME {
+        return None;
     }
+    words.declarable_wording(exit, machine.kernel.fatal_fault().is_some())
+}
+
+/// Returns whether the process has had a disk error, and its reason names it or is listed as a response.
+fn is_due_to_disk(machine: &NodeMachine, words: &LastWords, exit: &Exit) -> bool {
+    let listed = &machine.deployment.config.description.expected_exits.after_disk_error;
+    let is_listed = wording_after_disk_error(machine, words, exit)
+        .is_some_and(|wording| listed.iter().any(|text| wording.fits(text)));
+    is_listed || machine.log.borrow().disk_error_at.is_some() && words.names_disk_error()
+}
+
+/// Returns the remark with the line that would make an exit exempt, if it may be a response to a disk error.
+fn advise_declaration(machine: &NodeMachine, words: &LastWords, exit: &Exit) -> Option<String> {
+    let wording = wording_after_disk_error(machine, words, exit)?;
+    if is_due_to_disk(machine, words, exit) {
+        return None;
+    }
+
+    let listed = &machine.deployment.config.description.expected_exits.after_disk_error;
+    let texts = listed.iter().map(String::as_str).chain([wording.as_str()]);
+    let texts = Vec::from_iter(texts.map(|text| serde_json::Value::from(text).to_string()));
+    Some(format!(
+        "The process has just had a disk error, but its reason doesn't name that. If its code shows that \
+         only a failing disk makes it stop like this, put this line above the description's first table. \
+         Otherwise, the line would hide a bug.\ndisk-error-exits = [{}]",
+        texts.join(", ")
+    ))
+}
+
+/// Returns the reason among the last `words` of a process, unless its `exit` has come without a warning.
+fn announced<'a>(machine: &NodeMachine, exit: &Exit, words: &'a LastWords) -> Option<&'a Reason> {
+    // Nothing announces a hardware fault, a write to a closed connection or an alarm without a handler.
+    let is_sudden = machine.kernel.fatal_fault().is_some()
+        || matches!(exit, Exit::Signal(libc::SIGPIPE | libc::SIGALRM));
+    let reason = words.reason.as_ref().filter(|_| !exit.is_imposed())?;
+    (!is_sudden || reason.source != Source::LastLine).then_some(reason)
 }
 
 /// Returns the words that tell an unexpected exit from others.
-fn summarize_exit(machine: &NodeMachine, exit: &Exit) -> String {
-    let words = machine.log.borrow_mut().signature(machine.kernel.now());
-    let last_words = machine.log.borrow_mut().last_words(exit, 0, machine.kernel.now());
-    let is_unexplained_abort = last_words.is_unexplained_abort(exit);
-    match (exit, machine.kernel.fatal_fault(), words) {
+fn summarize_exit(machine: &NodeMachine, exit: &Exit, words: &LastWords) -> String {
+    let in_site = |summary: &str| match machine.kernel.crash_site() {
+        Some(function) => format!("{summary}-in-{}", words_of(function)),
+        None => summary.to_owned(),
+    };
+    let has_aborted = shell_status(exit) == shell_status(&Exit::Signal(libc::SIGABRT));
+    let reason = announced(machine, exit, words).filter(|reason| !reason.summary.is_empty());
+
+    match (exit, machine.kernel.fatal_fault(), reason) {
         (Exit::Endless(_), ..) => "endless-loop".to_owned(),
         (Exit::OutOfMemory(_), ..) => "out-of-memory".to_owned(),
-        // Nothing announces a hardware fault, so the last lines don't explain it.
-        (_, Some(signal), _) => with_crash_site(machine, format!("signal-{signal}")),
-        // The same goes for a write to a closed connection, or an alarm without a handler.
-        (Exit::Signal(signal @ (libc::SIGPIPE | libc::SIGALRM)), ..) => format!("signal-{signal}"),
-        // Unrelated bugs have the same words if the server has given no reason of its own.
-        (_, None, words) if is_unexplained_abort => {
-            with_crash_site(machine, words.unwrap_or_else(|| format!("signal-{}", libc::SIGABRT)))
+        (_, Some(signal), _) => in_site(&format!("signal-{signal}")),
+        // The C library has the same messages for any bug that corrupts the heap or the stack.
+        (_, None, Some(reason)) if has_aborted && is_runtime_error(&reason.message[0]) => {
+            in_site(&reason.summary)
         }
-        (_, None, Some(words)) => words,
+        (_, None, Some(reason)) => reason.summary.clone(),
+        (_, None, None) if has_aborted => in_site(&format!("signal-{}", libc::SIGABRT)),
         (Exit::Signal(signal), None, None) => format!("signal-{signal}"),
         (Exit::Status(_) | Exit::Unsupported(_), None, None) => "exit".to_owned(),
     }
 }
 
-/// Returns the event that names an unexpected exit.
-fn exit_event(machine: &NodeMachine, exit: &Exit, detail: &str) -> EventKind {
+/// Returns the end of an exit's description, with the function in which a crash or a panic has occurred.
+fn describe_place(machine: &NodeMachine, exit: &Exit, words: &LastWords) -> String {
+    let mut text = String::new();
+    if *exit == Exit::Signal(libc::SIGPIPE) {
+        text += " (SIGPIPE: it wrote to a closed connection or pipe)";
+    }
+
+    let halt_reason = words.halt_reason(exit, machine.kernel.fatal_fault().is_some());
+    let logged = announced(machine, exit, words).and_then(|reason| reason.top_frame.as_deref());
+    if matches!(halt_reason, HaltReason::Crashed | HaltReason::Aborted)
+        && let Some(function) = logged.or(machine.kernel.crash_site())
+    {
+        text += &format!(" (top frame: `{function}`)");
+    }
+    text
+}
+
+/// Returns the event that identifies an unexpected exit, and has Squall's remarks on it.
+fn exit_event(machine: &NodeMachine, exit: &Exit) -> EventKind {
+    let words = machine.log.borrow_mut().last_words(exit, 0, machine.kernel.now());
+    let reason = announced(machine, exit, &words);
+
+    let mut detail = machine.kernel.describe_exit(exit);
+    if let Some(reason) = reason {
+        detail += &format!(" after it logged: {}", reason.quote());
+    }
+    detail += &describe_place(machine, exit, &words);
+
+    let is_plain =
+        words.halt_reason(exit, machine.kernel.fatal_fault().is_some()) == HaltReason::Exited;
+    let mut remarks = Vec::from_iter(machine.kernel.describe_missing_calls());
+    match reason {
+        Some(reason) if reason.source == Source::LastLine => {
+            remarks.push(LAST_LINE_REMARK.to_owned())
+        }
+        None if is_plain => remarks.push(NO_REASON_REMARK.to_owned()),
+        _ => {}
+    }
+    remarks.extend(advise_declaration(machine, &words, exit));
+
     EventKind::ProgramExit {
         node: machine.id,
         program: "".into(),
         succeeded: false,
-        summary: summarize_exit(machine, exit).into(),
+        summary: summarize_exit(machine, exit, &words).into(),
         detail: detail.into(),
+        remarks,
     }
 }

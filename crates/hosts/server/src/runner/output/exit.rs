@@ -8,32 +8,30 @@
 
 use squall_linux::Exit;
 use squall_system::{DiskError, HaltReason};
+use squall_trace::runtimes::{UNWRAP_BANNER, is_built_in_message, is_runtime_error};
 use squall_trace::severity::Level;
+use squall_trace::{LINE_SEPARATOR, Wording, abridge};
 
 use super::log_lines::{
-    first_record, has_exception, has_fatal_level, is_failure, is_goroutine_heading, is_panic,
-    is_runtime_error, matches_any, may_be_reason, only_gives_up, python_causes,
+    MAX_QUOTED_LETTERS, exception_line, is_goroutine_heading, is_panic, matches_any,
 };
+use super::message::{Reason, Source};
 use crate::description::ExpectedExits;
 
 /// The amount that a shell adds to the number of the signal that has killed its child.
 const SIGNAL_BASE: i32 = 128;
 
 /// The output with which a server has ended.
-#[derive(Default)]
 pub(crate) struct LastWords {
     /// The lines that it has logged just before its exit.
     pub(crate) lines: Vec<String>,
-    /// Its fatal line and those that follow. Empty if nothing explains the exit.
-    pub(crate) fatal_message: Vec<String>,
-    /// The lines that it has logged together with its fatal line, ahead of it.
-    pub(crate) lead_in: Vec<String>,
+    pub(crate) reason: Option<Reason>,
 }
 
 impl LastWords {
     /// Returns the way in which a process has ended. `has_faulted` says whether one of the machine's
     /// processes has died of a hardware fault.
-    pub(crate) fn reason(&self, exit: &Exit, has_faulted: bool) -> HaltReason {
+    pub(crate) fn halt_reason(&self, exit: &Exit, has_faulted: bool) -> HaltReason {
         // A thread of Java, Python or Rust can fail without ending its process, but not a goroutine.
         let has_failed = !is_success(shell_status(exit)) || self.has(is_goroutine_heading);
 
@@ -57,75 +55,50 @@ impl LastWords {
         self.lines.iter().any(|line| is_match(line))
     }
 
-    /// Returns the fatal message and the lines that repeat it. A Go server often logs a message with
-    /// its error, and then panics with the message alone.
-    fn message(&self) -> impl Iterator<Item = &String> {
-        let panic = self.fatal_message.first().and_then(|line| line.strip_prefix("panic: "));
-        let repeats =
-            self.lines.iter().filter(move |line| panic.is_some_and(|text| line.contains(text)));
-        let message = match self.fatal_message.first() {
-            Some(first) if is_panic(first) || has_fatal_level(first) => {
-                first_record(&self.fatal_message)
-            }
-            _ => &self.fatal_message,
+    fn message(&self) -> &[String] {
+        self.reason.as_ref().map_or(&[], |reason| &reason.message)
+    }
+
+    /// Returns whether the runtime has found a mistake of the program, such as a missing key, which is no
+    /// response to a disk error. An `unwrap` of an error may be one.
+    fn is_mistake(&self) -> bool {
+        let Some(Reason { source: Source::Runtime, message, .. }) = &self.reason else {
+            return false;
         };
-
-        // Python prints the causes of an exception above it.
-        let above = self.lines.len().saturating_sub(self.fatal_message.len());
-        let has_traceback = self.lines[..above].last().is_some_and(|line| line.starts_with("  "));
-        let causes = python_causes(&self.lines[..above]).filter(move |_| has_traceback);
-
-        message.iter().chain(repeats).chain(causes)
+        is_built_in_message(&message[0]) && !message[0].contains(UNWRAP_BANNER)
     }
 
     pub(crate) fn names_disk_error(&self) -> bool {
-        self.message().chain(self.stated_cause()).any(|line| DiskError::is_named_in(line))
+        !self.is_mistake() && self.message().iter().any(|line| DiskError::is_named_in(line))
     }
 
-    /// Returns the error record that directly precedes a fatal record without a reason of its own, as in
-    /// "ERROR cannot save: …" and "FATAL cannot continue".
-    fn stated_cause(&self) -> &[String] {
-        // A panic or an exception is often a bug in the error's handler. It has to name the error
-        // itself, whatever a logger has put before it.
-        let Some(fatal) = self.fatal_message.first() else { return &[] };
-        if self.has(is_panic) || has_exception(first_record(&self.fatal_message)) {
-            return &[];
+    /// Returns the wording by which `disk-error-exits` can list this exit, unless it must always fail.
+    ///
+    /// That is the wording of the reason from after its timestamp, or of the exit status if there is none.
+    pub(crate) fn declarable_wording(&self, exit: &Exit, has_faulted: bool) -> Option<Wording> {
+        let is_deliberate =
+            matches!(self.halt_reason(exit, has_faulted), HaltReason::Exited | HaltReason::Aborted);
+        if !is_deliberate || self.is_mistake() {
+            return None;
         }
 
-        // A record may continue with a stack trace, whose lines have no level.
-        let cause = match self.lead_in.iter().rposition(|line| Level::of(line).is_some()) {
-            Some(start) if Level::of(&self.lead_in[start]) == Some(Level::Harmless) => &[],
-            Some(start) => &self.lead_in[start..],
-            None => &self.lead_in[..],
-        };
-        if only_gives_up(fatal, cause) { cause } else { &[] }
+        // zap has the stack trace in the last field of its line.
+        let message = self.message().join(LINE_SEPARATOR);
+        let message = message.split(",\"stacktrace\":").next().unwrap_or_default();
+        let wording = Wording::of(&abridge(without_timestamp(message), MAX_QUOTED_LETTERS));
+        Some(if wording.as_str().is_empty() { Wording::of(&exit.to_string()) } else { wording })
     }
 
-    /// Returns whether the fatal message is an exception, and has directly preceded the exit.
+    /// Returns whether an exception with a stack trace has directly preceded the exit.
     pub(crate) fn has_exception(&self) -> bool {
-        has_exception(&self.fatal_message) && has_exception(&self.lines)
+        exception_line(&self.lines).is_some()
     }
 
     /// Returns whether the process has exited by itself, without a panic or a fatal line.
     pub(crate) fn is_orderly(&self, exit: &Exit) -> bool {
-        self.reason(exit, false) == HaltReason::Exited
+        self.halt_reason(exit, false) == HaltReason::Exited
             && !self.has_exception()
             && !self.has(has_fatal_level)
-    }
-
-    /// Returns whether the process has aborted without a message. Its last line may then be any.
-    fn is_silent_abort(&self, exit: &Exit) -> bool {
-        let mut lines = self.lines.iter().chain(&self.fatal_message);
-        is_abort(exit)
-            && !lines.any(|line| is_panic(line) || is_failure(line) && may_be_reason(line))
-    }
-
-    /// Returns whether the process has called `abort` without a message of its own. The C library does
-    /// so if it finds the heap or the stack corrupt, and its messages are the same for any such bug.
-    pub(crate) fn is_unexplained_abort(&self, exit: &Exit) -> bool {
-        shell_status(exit) == SIGNAL_BASE + libc::SIGABRT
-            && (self.is_silent_abort(exit)
-                || self.has(|line| line.starts_with("Fatal glibc error")))
     }
 
     /// Returns whether an exit is one of the `expected` ones. `fault` is the signal of a hardware fault.
@@ -139,7 +112,7 @@ impl LastWords {
         if let Some(signal) = fault {
             return expected.statuses.contains(&(SIGNAL_BASE + signal));
         }
-        if self.reason(exit, false) == HaltReason::Crashed {
+        if self.halt_reason(exit, false) == HaltReason::Crashed {
             return self
                 .lines
                 .iter()
@@ -149,13 +122,30 @@ impl LastWords {
         // Every panic has the same status and may follow any line, so only its message identifies it.
         let panic = self.lines.iter().position(|line| is_panic(line));
 
-        // The lines before a panic or a fatal line don't belong to the exit.
+        // The lines before a panic, a fatal line or the last line of an abort don't belong to the exit.
         let first = panic.or_else(|| self.lines.iter().position(|line| has_fatal_level(line)));
-        let mut lines = self.lines[first.unwrap_or(0)..].iter().chain(self.message());
+        let first = first.unwrap_or(if is_abort(exit) { self.lines.len() } else { 0 });
+        let mut lines = self.lines[first..].iter().chain(self.message());
 
         expected.statuses.contains(&shell_status(exit)) && panic.is_none()
-            || !self.is_silent_abort(exit) && lines.any(|line| matches_any(&expected.lines, line))
+            || lines.any(|line| matches_any(&expected.lines, line))
     }
+}
+
+pub(crate) fn has_fatal_level(line: &str) -> bool {
+    Level::of(line) == Some(Level::Fatal)
+}
+
+/// Returns a line of plain text from after its time of day. The words before that, such as the role of a
+/// node, may differ between two occurrences of a message.
+fn without_timestamp(line: &str) -> &str {
+    const MAX_WORDS: usize = 5;
+
+    let is_time = |word: &&str| {
+        word.matches(':').count() >= 2 && !word.contains(|c: char| c.is_lowercase() || c == '|')
+    };
+    let time = line.split_whitespace().take(MAX_WORDS).find(is_time);
+    time.and_then(|time| line.split_once(time)).map_or(line, |(_, message)| message)
 }
 
 /// Returns an exit status as a shell would report it.
@@ -185,7 +175,7 @@ mod tests {
 
     fn reason(exit: Exit, log: &str) -> HaltReason {
         let lines = log.lines().map(str::to_owned).collect();
-        LastWords { lines, ..LastWords::default() }.reason(&exit, false)
+        LastWords { lines, reason: None }.halt_reason(&exit, false)
     }
 
     #[test]

@@ -3,7 +3,6 @@
 use std::cell::RefCell;
 use std::collections::VecDeque;
 use std::net::SocketAddrV4;
-use std::ops::Range;
 use std::rc::Rc;
 
 use anstream::adapter::strip_str;
@@ -12,26 +11,24 @@ use squall_linux::{Exit, Observer, PathUse, ReportDevice, StallPlace, Stream};
 use squall_simulator::exit::MAX_SHUTDOWN_TIME;
 use squall_system::options::MILLISECOND;
 use squall_system::{DiskError, Nanos, NodeId, NodeStatus, Role};
-use squall_trace::severity::Level;
 use squall_trace::{Event, EventKind, abridge};
 
 use super::assertions;
 use super::event_stream::EventStream;
-use super::exit::{LastWords, is_abort};
+use super::exit::{LastWords, has_fatal_level, is_abort};
 use super::flood::FloodMeter;
 use super::log_lines::{
-    CPP_BANNER, EXPLANATION_WINDOW, MAX_QUOTED_LETTERS, guess_fatal_line, has_fatal_level,
-    is_failure, is_panic, matches_any, may_be_reason, signature, test_signature, top_frame,
+    EXCEPTION_BANNER, EXPLANATION_WINDOW, MAX_QUOTED_LETTERS, is_panic, matches_any, test_signature,
 };
-use super::message::Output;
+use super::message::{Output, Reason};
 use super::repeats::{MAX_REPEATS, Repeats};
-use super::thread_panics::{EXCEPTION_BANNER, ThreadPanics};
+use super::thread_panics::ThreadPanics;
 use crate::NOTE_PROGRAM;
 use crate::calibration::wording;
 use crate::runner::deployment::Deployment;
 use crate::runner::deployment::lifecycle::Lifecycle;
 use crate::runner::deployment::readiness::Milestone;
-use crate::template::{Pattern, Placeholder};
+use crate::template::Placeholder;
 
 /// The length at which a line counts as endless, so that it can't exhaust the memory.
 const MAX_LINE_BYTES: usize = 256 << 20;
@@ -41,9 +38,6 @@ const MAX_EVENT_BYTES: usize = 1 << 20;
 
 /// The length at which a line about an assertion counts as invalid.
 const MAX_ASSERTION_BYTES: usize = 16 << 20;
-
-/// The longest time between the lines of one fatal message.
-const MESSAGE_TIME: Nanos = 10 * MILLISECOND;
 
 /// The time after which a line without a newline is checked as it is, because it may never end.
 const UNFINISHED_LINE_TIME: Nanos = 100 * MILLISECOND;
@@ -91,8 +85,8 @@ pub(crate) struct Log {
     pub(crate) status: NodeStatus,
     /// Whether the server has ever logged that it is the leader.
     pub(crate) has_led: bool,
-    /// Whether the simulated disk has returned an error.
-    pub(crate) has_disk_error: bool,
+    /// The latest time at which the simulated disk has returned an error to the current program.
+    pub(crate) disk_error_at: Option<Nanos>,
     /// Whether the latest output may trigger a thread stall.
     has_stall_trigger: bool,
     pub(crate) thread_panics: ThreadPanics,
@@ -127,7 +121,7 @@ impl Log {
             working_at: 0,
             status: NodeStatus::default(),
             has_led: false,
-            has_disk_error: false,
+            disk_error_at: None,
             has_stall_trigger: false,
             thread_panics: ThreadPanics::default(),
             repeats: Repeats::default(),
@@ -323,8 +317,9 @@ impl Log {
 
     /// Handles output in the [format of the Antithesis SDKs](assertions).
     fn write_assertions(&mut self, bytes: &[u8], now: Nanos) {
-        let has_logged_error = self.has_disk_error
-            && self.lines_from(self.window_start(now)).any(DiskError::is_named_in);
+        let has_disk_error = self.disk_error_at.is_some();
+        let has_logged_error =
+            has_disk_error && self.lines_from(self.window_start(now)).any(DiskError::is_named_in);
 
         for piece in bytes.split_inclusive(|byte| *byte == b'\n') {
             self.unfinished_assertion.extend_from_slice(piece);
@@ -338,7 +333,7 @@ impl Log {
 
             let line = String::from_utf8_lossy(&self.unfinished_assertion);
             let reports_disk_error =
-                has_logged_error || self.has_disk_error && DiskError::is_named_in(&line);
+                has_logged_error || has_disk_error && DiskError::is_named_in(&line);
             if let Err(error) =
                 assertions::report(&self.deployment, self.node, &line, reports_disk_error)
                 && (has_ended || !error.is_eof())
@@ -376,7 +371,7 @@ impl Log {
         self.recent.clear();
         self.recent_bytes = 0;
         self.raft_events = EventStream::new(&self.deployment, self.node);
-        self.has_disk_error = false;
+        self.disk_error_at = None;
     }
 
     /// Records that the server had not begun to shut down at the time `at`.
@@ -384,16 +379,10 @@ impl Log {
         self.working_at = self.working_at.max(at);
     }
 
-    /// Returns the position of the last line that matches one of the `patterns`, if it may have begun
-    /// a shutdown and is not from before the time `since`.
-    fn announcement(&self, patterns: &[Pattern], since: Nanos) -> Option<usize> {
-        let position = self.recent.iter().rposition(|(_, line)| matches_any(patterns, line))?;
-        (self.recent[position].0 >= since.max(self.working_at)).then_some(position)
-    }
-
     /// Returns whether the server has logged its `removed` line, and has not worked since.
     pub(crate) fn claims_removal(&self) -> bool {
-        self.announcement(&self.deployment.config.description.log.removed, 0).is_some()
+        let patterns = &self.deployment.config.description.log.removed;
+        self.recent.iter().any(|(at, line)| *at >= self.working_at && matches_any(patterns, line))
     }
 
     /// Returns the last `count` lines, with a separator between them. A very long one is cut off.
@@ -440,86 +429,36 @@ impl Log {
         }
 
         let first_own = self.recent.partition_point(|(at, _)| *at < started_at);
-        let copy_from = |position| self.lines_from(position).map(str::to_owned).collect();
-        let fatal_line = self.fatal_line(now).map(|position| position.max(first_own));
+        let lines = self.lines_from(self.window_start(now).max(first_own));
         LastWords {
-            lines: copy_from(self.window_start(now).max(first_own)),
-            fatal_message: fatal_line.map(copy_from).unwrap_or_default(),
-            lead_in: fatal_line.map(|line| self.lead_in(first_own..line)).unwrap_or_default(),
+            lines: lines.map(str::to_owned).collect(),
+            reason: self.reason(started_at, now),
         }
     }
 
-    /// Returns those of the lines at `positions` that were logged together with the line after them.
-    fn lead_in(&self, positions: Range<usize>) -> Vec<String> {
-        let Some((next_at, _)) = self.recent.get(positions.end) else { return Vec::new() };
-        let together = self.recent.range(positions).filter(|(at, _)| at + MESSAGE_TIME >= *next_at);
-        together.map(|(_, line)| line.clone()).collect()
-    }
+    /// Returns the reason for the exit of a process that has existed since `started_at`.
+    fn reason(&self, started_at: Nanos, now: Nanos) -> Option<Reason> {
+        // A shutdown takes time, so the reason may be as old as the server's latest work.
+        let shutdown = self.working_at.max(now.saturating_sub(MAX_SHUTDOWN_TIME));
+        let since = shutdown.min(now.saturating_sub(EXPLANATION_WINDOW)).max(started_at);
 
-    /// Returns the position of the line that most likely explains why the process has just exited.
-    fn fatal_line(&self, now: Nanos) -> Option<usize> {
-        let start = self.window_start(now);
-
-        // A shutdown takes time, so the description's line may be older. A panic overrides it.
-        let patterns = &self.deployment.config.description.log.fatal;
-        if self.program.is_none()
-            && !self.lines_from(start).any(is_panic)
-            && let Some(position) =
-                self.announcement(patterns, now.saturating_sub(MAX_SHUTDOWN_TIME))
-        {
-            return Some(position);
-        }
-
-        // The server may also have reported a failure, and then only logged its shutdown.
-        let since = self.working_at.max(now.saturating_sub(MAX_SHUTDOWN_TIME));
-        if let Some(&(at, _)) = self.recent.iter().rfind(|(_, line)| may_be_reason(line))
-            && (since..now.saturating_sub(EXPLANATION_WINDOW)).contains(&at)
-            && let Some(position) = self.guess_from(self.window_start(at))
-            && is_failure(&self.recent[position].1)
-        {
-            return Some(position);
-        }
-
-        self.guess_from(start)
-    }
-
-    fn guess_from(&self, start: usize) -> Option<usize> {
-        guess_fatal_line(self.lines_from(start)).map(|offset| start + offset)
-    }
-
-    /// Returns the application's innermost function in the stack trace after the fatal line.
-    pub(crate) fn top_frame(&self, now: Nanos) -> Option<String> {
-        top_frame(self.lines_from(self.fatal_line(now)? + 1)).map(str::to_owned)
-    }
-
-    /// Returns the words that tell this exit from others, or `None` if the log doesn't explain it.
-    pub(crate) fn signature(&mut self, now: Nanos) -> Option<String> {
-        self.end_line(now);
-
-        let position = match self.fatal_line(now) {
-            Some(position) => position,
-            None => {
-                // An old line only explains the exit if it speaks of a failure.
-                let (_, last) = self.recent.back()?;
-                if !is_failure(last) || Level::of(last) == Some(Level::Harmless) {
-                    return None;
-                }
-                self.recent.len() - 1
-            }
+        let recent = self.recent.iter().filter(|(at, _)| *at >= since);
+        let (times, lines) = recent.map(|(at, line)| (*at, line.as_str())).unzip();
+        let fatal = match self.program {
+            Some(_) => &[][..],
+            None => &self.deployment.config.description.log.fatal,
         };
-
-        let lines: Vec<&str> = self.lines_from(0).collect();
-        Some(signature(&lines, position)).filter(|words| !words.is_empty())
+        Output { lines, times }.reason(fatal, now)
     }
 
     /// Returns the words that tell this failure of a test program from others. They are empty if it
     /// has printed nothing.
     pub(crate) fn test_signature(&mut self, now: Nanos) -> String {
         self.end_line(now);
-        if self.lines_from(self.window_start(now)).any(is_panic) {
-            return self.signature(now).unwrap_or_default();
+        match self.reason(0, now) {
+            Some(reason) if self.lines_from(self.window_start(now)).any(is_panic) => reason.summary,
+            _ => test_signature(&Vec::from_iter(self.lines_from(0))),
         }
-        test_signature(&Vec::from_iter(self.lines_from(0)))
     }
 }
 
@@ -591,8 +530,8 @@ impl Observer for Log {
         self.report_line(NOTE_PROGRAM, remark, false, true);
     }
 
-    fn disk_failed(&mut self) {
-        self.has_disk_error = true;
+    fn disk_failed(&mut self, now: Nanos) {
+        self.disk_error_at = Some(now);
     }
 
     fn thread_stalled(&mut self, thread: u64, place: StallPlace<'_>) {
@@ -686,27 +625,13 @@ impl Observer for Log {
         self.deployment.show(|activity| activity.record_thread(self.node, thread, name));
     }
 
-    /// Returns the fatal line or, if there is none, the last line.
+    /// Returns the reason for the exit or, if there is none, the last line.
     fn explanation(&mut self, now: Nanos) -> Option<String> {
         self.end_line(now);
-        let position = self.fatal_line(now).or(self.recent.len().checked_sub(1))?;
-
-        let output = Output {
-            lines: self.lines_from(0).collect(),
-            times: self.recent.iter().map(|(at, _)| *at).collect(),
-        };
-
-        // The message of a C++ exception or a Rust panic is on the line after its banner.
-        let line = output.lines[position];
-        Some(match output.lines.get(position + 1) {
-            Some(message) if line.starts_with(CPP_BANNER) => {
-                output.quote(&format!("{line}{message}"), position + 1)
-            }
-            Some(message) if line.contains(" panicked at ") && line.ends_with(':') => {
-                output.quote(&format!("{line} {message}"), position + 1)
-            }
-            _ => output.quote(line, position),
-        })
+        match self.reason(0, now) {
+            Some(reason) => Some(reason.quote()),
+            None => Some(abridge(&self.recent.back()?.1, MAX_QUOTED_LETTERS)),
+        }
     }
 }
 

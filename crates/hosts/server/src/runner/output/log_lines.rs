@@ -1,12 +1,15 @@
-//! The meaning of a program's lines of output: their levels, the line that explains an exit, and
-//! the signature of that exit.
+//! The forms of the lines that runtimes and logging libraries print, and the words that name an exit in a
+//! signature.
 //!
-//! The phrases here are those of the languages' runtimes and of common log formats. Whatever is
-//! specific to a server comes from its description.
+//! Whatever is specific to a server comes from its description.
 
+use squall_system::Nanos;
 use squall_system::diagnostics::format_truncated;
 use squall_system::options::MILLISECOND;
-use squall_system::{DiskError, Nanos};
+use squall_trace::Wording;
+use squall_trace::runtimes::{
+    UNWRAP_BANNER, is_built_in_message, is_runtime_error, without_thread,
+};
 use squall_trace::severity::{HEADING_WORDS, Level};
 
 use crate::stacks::frame_function;
@@ -21,64 +24,20 @@ const MAX_SUMMARIZED_BYTES: usize = 600;
 /// The number of letters beyond which a line is [abridged](squall_trace::abridge) in a violation.
 pub(crate) const MAX_QUOTED_LETTERS: usize = 600;
 
-/// The phrases that mark an error of a language's runtime, such as a nil dereference. Rust and
-/// Python need none, because their panics and tracebacks always give the place.
-const RUNTIME_ERRORS: &[&str] = &[
-    // Go
-    "runtime error:",
-    "interface conversion:",
-    "fatal error: concurrent map",
-    "fatal error: all goroutines are asleep",
-    "fatal error: stack overflow",
-    "fatal error: sync:",
-    "panic: assignment to entry in nil map",
-    "panic: send on closed channel",
-    "panic: close of ",
-    "panic: sync:",
-    // Java
-    "NullPointerException",
-    "OutOfBoundsException",
-    "ClassCastException",
-    "ArithmeticException",
-    "ConcurrentModificationException",
-    "StackOverflowError",
-    "NegativeArraySizeException",
-    "IllegalMonitorStateException",
-    // glibc
-    "double free",
-    "free(): invalid",
-    "malloc(): corrupted",
-    "buffer overflow detected",
-    "stack smashing detected",
-];
-
-/// The words with which a program says that it gives up, or that its storage has failed.
-const GIVING_UP_WORDS: &str = "a abort aborted aborting above after an and because can cannot cant \
-    continue database disk down due error errors exit exiting failed failure fatal further giving halt \
-    halted halting io it its log must no node not now of on previous proceed process quitting \
-    safely see server service shut shutdown shutting so stop stopped stopping storage store sync \
-    terminate terminating the this to unable unrecoverable up wal we will with without write";
-
 /// The summaries of a failed assertion whose message doesn't say which one it is.
 const BARE_ASSERTIONS: [&str; 3] = ["assert-failed", "assertion-failed", "assertion-failure"];
 
 /// The start of the line with which libstdc++ names the class of an uncaught exception.
 pub(crate) const CPP_BANNER: &str = "terminate called after throwing an instance of ";
 
-/// The words before the error in a panic of Rust's `Result::unwrap`.
-const UNWRAP_BANNER: &str = "called `Result::unwrap()` on an `Err` value: ";
+/// The start of the line with which Java and Python announce the death of a thread.
+pub(crate) const EXCEPTION_BANNER: &str = "Exception in thread ";
+
+/// The start of Python's report of an exception.
+pub(crate) const TRACEBACK: &str = "Traceback (most recent call last)";
 
 /// The banners of Go's servers for HTTP/1 and HTTP/2, which follow the prefix of their logger.
 const GO_BANNERS: [&str; 2] = ["http: panic serving ", "http2: panic serving "];
-
-/// The words that mark the line that explains an exit, starting with the most telling.
-const FAILURE_WORDS: [&str; 6] = ["panic", "fatal", "assertion", "error", "exception", "fail"];
-
-/// The number of [`FAILURE_WORDS`], from the start, that mark a line as fatal.
-const FATAL_WORDS: usize = 3;
-
-/// The phrases with which a program announces its exit.
-const FAREWELLS: [&str; 3] = ["exiting", "exit code", "shutting down"];
 
 /// The number of words of a fatal message that its summary keeps.
 const SUMMARY_WORDS: usize = 8;
@@ -97,31 +56,6 @@ const ERROR_FIELDS: [&str; 2] = ["error", "err"];
 /// The number of words of a wrapped error's cause that its summary keeps.
 const CAUSE_WORDS: usize = 4;
 
-/// Returns whether `line` has a level with which servers announce their exit.
-pub(crate) fn has_fatal_level(line: &str) -> bool {
-    matches!(Level::of(line), Some(Level::Fatal))
-}
-
-pub(crate) fn is_runtime_error(line: &str) -> bool {
-    RUNTIME_ERRORS.iter().any(|phrase| line.contains(phrase))
-}
-
-/// Returns whether a fatal `line` only announces an exit for the `cause` that was logged before it.
-///
-/// "Cannot continue" does, whereas "bad index" gives a reason of its own, which may be a bug in the
-/// error's handler. If in doubt, the line has its own reason, and the run fails.
-pub(crate) fn only_gives_up(line: &str, cause: &[String]) -> bool {
-    let text = [Some(message_of(line)), error_of(line)].into_iter().flatten();
-    let text = Vec::from_iter(text).join(" ").replace('\'', "");
-    let words = constant_words(&text);
-
-    let repeated = Vec::from_iter(cause.iter().flat_map(|line| constant_words(line)));
-    let is_known = |word: &String| {
-        repeated.contains(word) || GIVING_UP_WORDS.split(' ').any(|known| known == word)
-    };
-    !words.is_empty() && words.iter().all(is_known) && non_ascii_words(&text).is_none()
-}
-
 /// Returns the message in the banner of a Go handler's panic, which follows the client's address.
 pub(crate) fn go_message(line: &str) -> Option<&str> {
     let (_, rest) = GO_BANNERS.iter().find_map(|banner| line.split_once(banner))?;
@@ -136,192 +70,83 @@ pub(crate) fn is_goroutine_heading(line: &str) -> bool {
 /// Returns whether a line belongs to a panic or an uncaught exception of Go, Rust, Java, Python or
 /// C++, or to a failed `assert` of C.
 pub(crate) fn is_panic(line: &str) -> bool {
-    let starts =
-        ["panic: ", "Exception in thread ", "Traceback (most recent call last)", CPP_BANNER];
+    let starts = ["panic: ", EXCEPTION_BANNER, TRACEBACK, CPP_BANNER, "Fatal Python error: "];
     is_goroutine_heading(line)
         || line.contains(" panicked at ")
         || line.contains(": Assertion `")
         || starts.iter().any(|start| line.starts_with(start))
 }
 
-/// Returns whether `lines` have the class of an exception, followed by its stack trace, as in Java,
-/// JavaScript, C# and Ruby.
-pub(crate) fn has_exception(lines: &[String]) -> bool {
-    lines.iter().zip(lines.iter().skip(1)).any(|(line, next)| {
+/// Returns whether `line` is part of a stack trace of Java, JavaScript or C#.
+pub(crate) fn is_java_frame(line: &str) -> bool {
+    let text = line.trim_start();
+    text.len() < line.len() && (text.starts_with("at ") || text.starts_with("... "))
+}
+
+/// Returns the position of the last of `lines` that has the class of an exception, and is followed by its
+/// stack trace. In a chain of Java's exceptions, that is the original cause.
+pub(crate) fn exception_line(lines: &[impl AsRef<str>]) -> Option<usize> {
+    lines.windows(2).rposition(|pair| {
+        let line = pair[0].as_ref();
         let mut words = line.split(|c: char| !c.is_ascii_alphanumeric());
         let has_class = words.any(|word| word.ends_with("Exception") || word.ends_with("Error"));
-        has_class && !is_stack_frame(line) && is_stack_frame(next)
+        has_class && !line.starts_with([' ', '\t']) && is_java_frame(pair[1].as_ref())
     })
 }
 
-/// Returns the panic or the fatal record with which `lines` begin, without the log that follows it.
-pub(crate) fn first_record(lines: &[String]) -> &[String] {
-    // Rust's message is on the second line, and can begin with any word.
-    let least = if lines[0].contains(" panicked at ") { 2 } else { 1 };
-    let next = lines
-        .iter()
-        .skip(least)
-        .position(|line| !line.starts_with([' ', '\t']) && Level::of(line).is_some());
-    next.map_or(lines, |offset| &lines[..least + offset])
+/// Returns the positions of the innermost frame in a traceback of Python, and of the exception below it.
+pub(crate) fn python_exception(record: &[&str]) -> Option<(usize, usize)> {
+    let frame = record.iter().rposition(|line| python_function(line).is_some())?;
+    let exception = (frame..record.len()).find(|index| !record[*index].starts_with(' '))?;
+    Some((frame, exception))
 }
 
-/// Returns the exceptions from which Python has raised the last one of `lines`, as in `raise A from B`.
-pub(crate) fn python_causes<T: AsRef<str>>(lines: &[T]) -> impl Iterator<Item = &T> {
-    let pairs = lines.windows(2).rev();
-    let chain =
-        pairs.take_while(|pair| !pair[1].as_ref().starts_with("During handling of the above"));
-    chain
-        .filter(|pair| pair[1].as_ref().starts_with("The above exception was the direct cause"))
-        .map(|pair| &pair[0])
-}
+/// Summarizes the record that consists of the first `length` of the `lines`. If its message comes from the
+/// language's runtime, and may therefore be the same for unrelated bugs, the lines also supply the place.
+pub(crate) fn signature(lines: &[&str], length: usize) -> String {
+    let record = &lines[..length];
+    let cut = |line| format_truncated(without_thread(line), MAX_SUMMARIZED_BYTES);
 
-/// Returns whether `line` could be the reason for an exit, unlike "INFO stopped", "exiting with 1" or a
-/// panic from which Go's `net/http` has recovered.
-pub(crate) fn may_be_reason(line: &str) -> bool {
-    Level::of(line) != Some(Level::Harmless) && !is_farewell(line) && go_message(line).is_none()
-}
-
-/// Returns the position of the line that most likely explains an exit, among the last `lines`.
-///
-/// A stack trace or a usage message often follows the explanation, and harmless errors often
-/// precede it. So this is the first line that mentions a panic or the like, or else the last one
-/// that reports an error. A warning or a farewell only counts if there is neither.
-pub(crate) fn guess_fatal_line<'a>(lines: impl Iterator<Item = &'a str>) -> Option<usize> {
-    let lines: Vec<(usize, &str)> = lines.enumerate().collect();
-    let mut serious = lines.clone();
-    serious.retain(|(_, line)| may_be_reason(line));
+    if let Some((frame, exception)) = python_exception(record) {
+        let function = python_function(record[frame]).unwrap_or_default();
+        return format!("{}-in-{}", summarize(&cut(record[exception])), words_of(function));
+    }
 
     // Go prints a panic that occurs during another one below it.
-    let mut found =
-        serious.iter().find(|(_, line)| line.starts_with("\tpanic: ") && is_runtime_error(line));
-    found = found.or_else(|| serious.iter().find(|(_, line)| line.starts_with(CPP_BANNER)));
+    let nested =
+        record.iter().position(|line| line.starts_with("\tpanic: ") && is_runtime_error(line));
+    let position = nested.or_else(|| exception_line(record)).unwrap_or(0);
+    let line = &*cut(lines[position]);
+    let stack = &lines[position + 1..];
+    let next = record.get(position + 1).copied().unwrap_or_default();
 
-    // Python prints an exception below its stack, and the last one of a chain is the uncaught one.
-    if let Some(frame) = lines.iter().rposition(|(_, line)| python_function(line).is_some()) {
-        let mut below = lines[frame..].iter().filter(|(_, line)| !line.starts_with(' '));
-        let exception = below.next();
-        if !below.any(|(_, line)| has_fatal_level(line)) {
-            found = found.or(exception);
-        }
-    }
-
-    for word in &FAILURE_WORDS[..FATAL_WORDS] {
-        found = found.or_else(|| serious.iter().find(|(_, line)| is_marked_as(line, word)));
-    }
-
-    // A library may announce its own panic after the fatal error that has caused it. A panic of the
-    // language's runtime has its own message.
-    while let Some(&(position, line)) = found
-        && !is_panic(line.trim_start())
-        && let Some(previous) = serious.iter().find(|(earlier, _)| earlier + 1 == position)
-        && is_marked_as(previous.1, "fatal")
-    {
-        found = Some(previous);
-    }
-
-    // A last line such as "startup failed" only sums up the failures that directly precede it. If it
-    // is printed outside the log, those may be warnings.
-    if let Some(&(position, last)) = serious.last()
-        && last.to_lowercase().ends_with(" failed")
-    {
-        let causes = lines[..=position].iter().rev().take_while(|(_, line)| is_failure(line));
-        let is_logged = Level::of(last).is_some();
-        found = found.or(causes.filter(|cause| !is_logged || serious.contains(cause)).last());
-    }
-
-    // A last sentence that bypasses the log outranks a logged error, which may have been survived.
-    if let [.., (_, logged), last @ (_, text)] = serious.as_slice()
-        && Level::of(logged).is_some()
-        && Level::of(text).is_none()
-        && text.starts_with(char::is_alphabetic)
-        && constant_words(text).len() > HEADING_WORDS
-    {
-        found = found.or(Some(last));
-    }
-    found = found.or(serious.iter().rfind(|(_, line)| is_failure(line)));
-
-    // Settle for the last line that may be a reason.
-    let fallback = lines.iter().rfind(|(_, line)| match Level::of(line) {
-        Some(Level::Fatal) => true,
-        Some(Level::Harmless) => is_failure(line) && !is_farewell(line),
-        Some(Level::Error) | None => !is_stack_frame(line) && !is_farewell(line),
-    });
-    found.or(fallback).or(lines.last()).map(|(position, _)| *position)
-}
-
-/// Returns whether `line` mentions `word`, or has a level that means the same.
-fn is_marked_as(line: &str, word: &str) -> bool {
-    // A stack frame may name a function such as `runtime.sigpanic`, or Go's own `panic`.
-    if frame_function(line).is_some() || line.starts_with("panic(") {
-        return false;
-    }
-    mentions(&line.to_lowercase(), word) || word == "fatal" && Level::of(line) == Some(Level::Fatal)
-}
-
-pub(crate) fn is_failure(line: &str) -> bool {
-    let lower = line.to_lowercase();
-    let has_word =
-        FAILURE_WORDS.iter().any(|word| lower.contains(word)) || DiskError::is_named_in(line);
-    !is_stack_frame(line)
-        && (has_word || matches!(Level::of(line), Some(Level::Error | Level::Fatal)))
-}
-
-/// Returns whether `line` announces an exit, and has no other clause that could give the reason.
-fn is_farewell(line: &str) -> bool {
-    let mut message = message_of(line).to_lowercase();
-    for separator in [", ", "; ", ": ", ". ", " because ", " due to "] {
-        message = message.replace(separator, "\n");
-    }
-
-    // A single word is usually the name of a module.
-    let (farewells, others): (Vec<&str>, Vec<&str>) =
-        message.lines().partition(|clause| FAREWELLS.iter().any(|phrase| clause.contains(phrase)));
-    !farewells.is_empty() && others.iter().all(|clause| constant_words(clause).len() < 2)
-}
-
-/// Returns whether `line` has `word`, other than as the name of a source file such as `panic.go`.
-fn mentions(line: &str, word: &str) -> bool {
-    let is_extension = |rest: &str| {
-        rest.strip_prefix('.').is_some_and(|rest| rest.starts_with(char::is_alphabetic))
-    };
-    line.match_indices(word).any(|(at, _)| !is_extension(&line[at + word.len()..]))
-}
-
-/// Summarizes the fatal line at `position`. If its message comes from the language's runtime, and may
-/// therefore be the same for unrelated bugs, the lines around it supply the place.
-pub(crate) fn signature(lines: &[&str], position: usize) -> String {
-    let line = &*format_truncated(without_thread(lines[position]), MAX_SUMMARIZED_BYTES);
-    let mut following = lines[position + 1..].iter().copied();
-
-    // Python's innermost frame is just above the exception.
-    let mut stack = lines[..position].iter().rev().take_while(|line| line.starts_with(' '));
-    if let Some(function) = stack.find_map(|line| python_function(line)) {
-        return format!("{}-in-{}", summarize(line), words_of(function));
-    }
-
-    // Rust prints the file first, and the message on the next line.
-    if let Some((_, place)) = line.split_once(" panicked at ") {
-        let message = following.next().unwrap_or_default();
-        let message = summarize(message.strip_prefix(UNWRAP_BANNER).unwrap_or(message));
-        return format!("{message}-in-{}", words_of(rust_module(place)));
+    // Rust prints the file first, and the message on the next line. It prints no function, so only the
+    // number of the line tells one `unwrap` from another.
+    if let Some((_, place)) = line.split_once("panicked at ") {
+        let message = summarize(&cut(next.strip_prefix(UNWRAP_BANNER).unwrap_or(next)));
+        let summary = format!("{message}-in-{}", words_of(rust_module(place)));
+        return match place.split(':').nth(1) {
+            Some(number) if is_built_in_message(next) => format!("{summary}:{number}"),
+            _ => summary,
+        };
     }
 
     // C++ prints the class first. A message follows if it is derived from `std::exception`.
     if let Some(class) = line.strip_prefix(CPP_BANNER) {
-        let what = following.next().and_then(|next| next.trim_start().strip_prefix("what():"));
-        let message = summarize(&what.unwrap_or_default().replace("::", " "));
+        let what = next.trim_start().strip_prefix("what():").unwrap_or_default();
+        let message = summarize(&cut(what).replace("::", " "));
         return words_of(&format!("{} {message}", class.replace("std::", "")));
     }
 
     let class = exception_without_message(line);
     let summary = class.map_or_else(|| summarize(line), words_of);
     if BARE_ASSERTIONS.contains(&summary.as_str())
-        && let Some(function) = asserting_function(&lines[position + 1..])
+        && let Some(function) = asserting_function(stack)
     {
         return format!("{summary}-in-{}", words_of(&function));
     }
-    if (class.is_some() || is_runtime_error(line))
-        && let Some(function) = following.find_map(own_function)
+    if (class.is_some() || is_built_in_message(line))
+        && let Some(function) = stack.iter().find_map(|line| own_function(line))
     {
         return format!("{summary}-in-{}", words_of(function));
     }
@@ -343,18 +168,18 @@ pub(crate) fn non_ascii_words(message: &str) -> Option<String> {
 /// Summarizes the reason why a test program, such as a `workload`, has failed without a panic. `lines`
 /// are its output.
 ///
-/// Unlike a server, such a program often logs the errors that it tolerates, so an earlier error says
-/// nothing. The reason is its last sentence, even if a verdict such as "FAIL" or a farewell follows.
+/// The reason is its last sentence, even if a verdict such as "FAIL" follows.
 pub(crate) fn test_signature(lines: &[&str]) -> String {
     let mut candidates = lines.iter().rev().filter(|line| !is_stack_frame(line));
     let is_sentence = |line: &str| {
         let is_status = line.trim_start().starts_with("exit status ");
-        constant_words(message_of(line)).len() > 1 && !is_status && !is_farewell(line)
+        constant_words(message_of(line)).len() > 1 && !is_status
     };
 
     // After reporting the failure, the program may log how it cleans up.
     let sentences = Vec::from_iter(candidates.clone().filter(|line| is_sentence(line)));
-    let reason = sentences.iter().take(CLEANUP_LINES + 1).find(|line| may_be_reason(line));
+    let mut latest = sentences.iter().take(CLEANUP_LINES + 1);
+    let reason = latest.find(|line| Level::of(line) != Some(Level::Harmless));
     let line = reason.or(sentences.first()).copied().or_else(|| candidates.next());
 
     let line = format_truncated(line.copied().unwrap_or_default(), MAX_SUMMARIZED_BYTES);
@@ -381,14 +206,8 @@ fn asserting_function(stack: &[&str]) -> Option<String> {
     top_frame(frames.iter().map(String::as_str)).map(str::to_owned)
 }
 
-/// Removes the thread's name from Java's banner, because any thread of a pool may meet the same bug.
-fn without_thread(line: &str) -> &str {
-    let rest = line.strip_prefix("Exception in thread \"").and_then(|rest| rest.split_once('"'));
-    rest.map_or(line, |(_, exception)| exception)
-}
-
 /// Returns the function in a stack frame of Python.
-pub(crate) fn python_function(line: &str) -> Option<&str> {
+fn python_function(line: &str) -> Option<&str> {
     let (_, function) = line.strip_prefix("  File \"")?.rsplit_once(", in ")?;
     Some(function)
 }
@@ -402,9 +221,10 @@ fn exception_without_message(line: &str) -> Option<&str> {
     (is_error || class.ends_with("Exception")).then_some(class)
 }
 
-/// Returns the function in a stack frame of Go or Java, unless it belongs to the runtime.
+/// Returns the function in a stack frame of Go, Java or JavaScript, unless it belongs to the runtime.
 fn own_function(line: &str) -> Option<&str> {
-    let function = frame_function(line)?;
+    let javascript = line.strip_prefix("    at ").and_then(|frame| frame.split_once(" ("));
+    let function = javascript.map(|(function, _)| function).or_else(|| frame_function(line))?;
     if ["runtime.", "runtime/", "java.", "jdk."].iter().any(|prefix| function.starts_with(prefix)) {
         return None;
     }
@@ -513,18 +333,19 @@ fn cause_of(message: &str) -> &str {
     endings.find(starts_with_phrase).unwrap_or(message)
 }
 
-/// Returns the words of a message, without the time, level, numbers, IDs and paths that differ
+/// Returns the words of a message, without the date, level, numbers, IDs and paths that differ
 /// between two occurrences of the same failure.
 fn constant_words(message: &str) -> Vec<String> {
     let is_separator = |c: char| c.is_whitespace() || "|[](){}\"'`,;=".contains(c);
     let words = message.split(is_separator);
-    let words = words.map(|word| word.trim_matches(|c: char| ":.!?".contains(c)).to_lowercase());
+    let words = words.map(|word| word.trim_matches(|c: char| ":.!?".contains(c)));
+    let words = words.filter(|word| !Wording::is_date(word)).map(str::to_lowercase);
     let is_constant = |word: &String| {
         word.len() > 1 && word.chars().all(|c| c.is_ascii_alphabetic() || "._-".contains(c))
     };
     let words: Vec<String> = words.filter(is_constant).collect();
 
-    let is_level = |word: &&String| Level::parse(word).is_some() || word.ends_with("exception");
+    let is_level = |word: &&String| Level::named(word).is_some() || word.ends_with("exception");
     // The words before a level name the program or the module.
     let heading = words.iter().take(HEADING_WORDS).position(|word| is_level(&word));
     let start = heading.filter(|position| position + 1 < words.len()).unwrap_or(0);
@@ -536,15 +357,23 @@ fn constant_words(message: &str) -> Vec<String> {
 mod tests {
     use super::*;
 
+    fn of(log: &str) -> String {
+        let lines = Vec::from_iter(log.lines());
+        signature(&lines, lines.len())
+    }
+
     #[test]
     fn errors_of_the_runtime_are_told_apart_by_their_place() {
-        let of = |log: &str| signature(&log.lines().collect::<Vec<_>>(), 0);
         let go = "panic: runtime error: index out of range [3]\ngoroutine 1 [running]:\n\
                   panic({0x1, 0x2})\nruntime.goPanicIndex(0x3)\nexample.com/kv.(*fsm).Apply(0xc0, {0x1})";
         assert_eq!(of(go), "runtime-index-out-of-range-in-kv-fsm-apply");
         assert_eq!(of("panic: invalid page type\nmain.open(0x1)"), "invalid-page-type");
-        let rust = "thread 'main' panicked at src/raft/log.rs:12:5:\nindex out of bounds: 3";
-        assert_eq!(of(rust), "index-out-of-bounds-in-log");
+        let rust = "thread 'main' panicked at src/raft/log.rs:12:5:\nattempt to divide by zero";
+        assert_eq!(of(rust), "attempt-to-divide-by-zero-in-log:12");
+        let javascript = "TypeError: entry is not iterable\n    at Log.put (/src/kv.js:7:1)";
+        assert_eq!(of(javascript), "typeerror-entry-is-not-iterable-in-log-put");
+        let nested = "panic: no space left\n\tpanic: runtime error: nil map\nmain.put(0x1)";
+        assert_eq!(of(nested), "runtime-nil-map-in-main-put");
         let java = "java.lang.NullPointerException\n\tat java.base/java.util.Objects.check(Objects.java:2)\n\
                     \tat kv.Log.append(Log.java:7)";
         assert_eq!(of(java), "nullpointerexception-in-kv-log-append");
@@ -557,7 +386,6 @@ mod tests {
 
     #[test]
     fn assertions_without_a_message_are_told_apart_by_their_place() {
-        let of = |log: &str| signature(&log.lines().collect::<Vec<_>>(), 0);
         let wrapped = "Assert failed\nexample.com/kv/x.AssertTrue\n\tx/error.go:85\n\
                        example.com/kv/wal.(*Log).Save\n\twal/log.go:7";
         assert_eq!(of(wrapped), "assert-failed-in-wal-log-save");
@@ -580,8 +408,7 @@ mod tests {
             ("kv::Gap", "Aborted", "kv-gap"),
         ] {
             let banner = format!("{CPP_BANNER}'{class}'");
-            assert_eq!(guess_fatal_line(["ERROR no peer", &banner, what].into_iter()), Some(1));
-            assert_eq!(signature(&[&banner, what], 0), expected);
+            assert_eq!(signature(&[&banner, what], 2), expected);
         }
     }
 
@@ -590,79 +417,7 @@ mod tests {
         let log = "  File \"kv.py\", line 2, in save\nAssertionError: No space left\n\
                    During handling of the above exception, another exception occurred:\n  \
                    File \"kv.py\", line 4, in undo\n    del self.log[7]\nKeyError: 7";
-        assert_eq!(guess_fatal_line(log.lines()), Some(5));
-        assert_eq!(signature(&log.lines().collect::<Vec<_>>(), 5), "keyerror-in-undo");
-    }
-
-    #[test]
-    fn recovered_panic_is_not_the_reason_for_a_later_exit() {
-        let log = "http: panic serving 10.0.0.1:7: runtime error: nil dereference\n\
-                   goroutine 22 [running]:\npanic({0x1, 0x2})\n\truntime/panic.go:860 +0x13a\n\
-                   failed to open the store: input/output error";
-        assert_eq!(guess_fatal_line(log.lines()), Some(4));
-    }
-
-    #[test]
-    fn runtime_error_during_a_panic_is_the_fatal_line() {
-        let with = |second| guess_fatal_line(["panic: no space left", second].into_iter());
-        assert_eq!(with("\tpanic: runtime error: nil dereference"), Some(1));
-        assert_eq!(with("\tpanic: giving up"), Some(0));
-    }
-
-    #[test]
-    fn fatal_error_explains_the_panic_of_a_library_but_not_of_the_runtime() {
-        for (lines, expected) in [
-            (["ERROR fatal log failure: no space left", "ERROR DB_PANIC: restart"], 0),
-            (["ERROR cannot export: no space left", "ERROR DB_PANIC: restart"], 1),
-            (["WARN non-fatal: no space left", "ERROR DB_PANIC: restart"], 1),
-            (["ERROR fatal log failure: no space left", "panic: bad index"], 1),
-        ] {
-            assert_eq!(guess_fatal_line(lines.into_iter()), Some(expected), "{lines:?}");
-        }
-    }
-
-    #[test]
-    fn critical_line_outranks_an_earlier_harmless_failure() {
-        let with = |line| guess_fatal_line(["failed to detect the host", line, "bye"].into_iter());
-        assert_eq!(with("2027-01-01 00:00:00.004 C | main: duplicate url"), Some(1));
-        assert_eq!(with("[7] 2027/01/01 00:00:00 [FTL] no store"), Some(1));
-        assert_eq!(with("2027-01-01T00:00:00Z|00003|raft|EMER|no schema"), Some(1));
-        assert_eq!(with("F0101 00:00:00.004 7 log.cc:12] bad term"), Some(1));
-        assert_eq!(with("00:00:00.004 I | main: closed the link to C"), Some(0));
-    }
-
-    #[test]
-    fn reason_outranks_warnings_and_farewells() {
-        for lines in [
-            ["WARN failed to export", "FATAL bad index, shutting down", "INFO bye"],
-            ["ERROR failed to export", "ERROR shutting down: bad index", "exiting with 1"],
-            ["WARN failed to export", "FATAL shutting down after a bad index", "INFO bye"],
-            ["WARN a non-fatal error", "bad index", "INFO bye"],
-            [r#"{"level":"warn","msg":"no panic handler"}"#, "ERROR bad index", "WARN failed"],
-            ["INFO started", "ERROR bad index", "FATAL main: shutting down"],
-            [
-                "INFO started",
-                "java.io.EOFException",
-                "[a b] ERROR kv.Main - Exiting JVM with code 1",
-            ],
-            ["INFO started", "WARN failed to open kv.db", "kv: configuration failed"],
-            ["WARN failed to export", "ERROR bad index", "ERROR startup failed"],
-            ["INFO started", "WARN failed to write", "INFO bye"],
-            [
-                "E0101 a.cc:1] failed",
-                "F20270101 a.cc:2] bad index",
-                "*** Check failure stack trace:",
-            ],
-        ] {
-            assert_eq!(guess_fatal_line(lines.into_iter()), Some(1), "{lines:?}");
-        }
-    }
-
-    #[test]
-    fn name_of_a_source_file_does_not_mark_a_fatal_line() {
-        assert!(!mentions(r#"{"caller":"runtime/panic.go:860","msg":"opened"}"#, "panic"));
-        assert!(mentions("runtime/panic.go:860: panic: bad page", "panic"));
-        assert!(mentions("the thread panicked. giving up", "panic"));
+        assert_eq!(of(log), "keyerror-in-undo");
     }
 
     #[test]
@@ -673,6 +428,7 @@ mod tests {
                 "state-commit-is-out-of-range",
             ),
             ("Caused by: java.io.IOException: No snapshot found", "no-snapshot-found"),
+            ("7:M 31 Dec 2026 23:59:01.000 # the log has a gap", "the-log-has-gap"),
             ("panic: invalid page type: 0: 4", "invalid-page-type"),
             (
                 r#"{"level":"fatal","ts":"2027","msg":"cannot open wal/7.wal","error":"EOF"}"#,
@@ -742,8 +498,8 @@ mod tests {
              verb: Write, source: Sqlite: no such table: meta, backtrace: None } }",
         ];
         assert_eq!(
-            signature(&panic, 0),
-            "io-source-storage-subject-store-verb-write-source-no-such-table-meta-in-store"
+            signature(&panic, 2),
+            "io-source-storage-subject-store-verb-write-source-no-such-table-meta-in-store:70"
         );
     }
 

@@ -14,46 +14,26 @@ use std::collections::VecDeque;
 use squall_system::Nanos;
 
 use super::exit::LastWords;
-use super::log_lines::{
-    EXPLANATION_WINDOW, first_record, go_message, is_goroutine_heading, python_function, signature,
-    top_frame,
-};
-use super::message::Output;
+use super::log_lines::{EXCEPTION_BANNER, EXPLANATION_WINDOW, go_message, is_goroutine_heading};
+use super::message::{Output, Source};
 
-/// The start of the banners of Java and Python.
-pub(crate) const EXCEPTION_BANNER: &str = "Exception in thread ";
-
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Runtime {
-    /// `http: panic serving 10.0.0.1:7: message`, followed by the stack.
-    Go,
-    /// `thread 'raft' panicked at src/log.rs:7:5:`, followed by the message.
-    Rust,
-    /// `Exception in thread "raft" kv.GapException: message`, followed by the stack.
-    Java,
-    /// `Exception in thread raft:`, followed by the stack, and then the exception.
-    Python,
-}
-
-impl Runtime {
-    fn of_banner(line: &str) -> Option<Runtime> {
-        if line.starts_with("thread '") && line.contains(" panicked at ") {
-            Some(Runtime::Rust)
-        } else if line.starts_with("Exception in thread \"") {
-            Some(Runtime::Java)
-        } else if line.starts_with(EXCEPTION_BANNER) && line.ends_with(':') {
-            Some(Runtime::Python)
-        } else if go_message(line).is_some() {
-            Some(Runtime::Go)
-        } else {
-            None
-        }
+/// Returns whether `line` is one of these banners:
+///
+/// * Go's `http: panic serving 10.0.0.1:7: message`, followed by the stack.
+/// * Rust's `thread 'raft' panicked at src/log.rs:7:5:`, followed by the message.
+/// * Java's `Exception in thread "raft" kv.GapException: message`, followed by the stack.
+/// * Python's `Exception in thread raft:`, followed by the stack, and then the exception.
+fn is_banner(line: &str) -> bool {
+    match line.strip_prefix(EXCEPTION_BANNER) {
+        Some(thread) => thread.starts_with('"') || thread.ends_with(':'),
+        None if line.starts_with("thread '") => line.contains(" panicked at "),
+        None => go_message(line).is_some(),
     }
 }
 
 /// The output with which a thread has died.
 pub(crate) struct PanicOutput {
-    runtime: Runtime,
+    is_go_handler: bool,
     at: Nanos,
     /// The banner and the lines that have followed it.
     lines: Vec<String>,
@@ -64,7 +44,7 @@ pub(crate) struct PanicOutput {
 impl PanicOutput {
     /// Adds the banner or a later line. A Go handler's panic is stored as an uncaught one would look.
     fn push(&mut self, line: &str, now: Nanos) {
-        if self.runtime != Runtime::Go {
+        if !self.is_go_handler {
             self.lines.push(line.to_owned());
         } else if let Some(message) = go_message(line) {
             self.lines.push(format!("panic: {message}"));
@@ -78,65 +58,20 @@ impl PanicOutput {
         self.times.resize(self.lines.len(), now);
     }
 
-    /// Returns the position of the exception in Python's traceback, or else that of the banner.
-    fn fatal_line(&self) -> usize {
-        let Runtime::Python = self.runtime else { return 0 };
-
-        // The last exception of a chain is the uncaught one.
-        let frame = self.lines.iter().rposition(|line| python_function(line).is_some());
-        let mut below = frame.unwrap_or(1)..self.lines.len();
-        below.find(|position| !self.lines[*position].starts_with(' ')).unwrap_or(0)
-    }
-
-    /// Returns the panic as a violation quotes it.
-    pub(crate) fn detail(&self) -> String {
-        let headline_end = match self.runtime {
-            Runtime::Go => 0,
-            _ => self.fatal_line().max(1).min(self.lines.len() - 1),
-        };
+    /// Returns the panic alone, because the output of other threads must not exempt it, and the text with
+    /// which a violation quotes it.
+    pub(crate) fn last_words(&self) -> (LastWords, String) {
         let lines = self.lines.iter().map(String::as_str).collect();
-        Output { lines, times: self.times.clone() }.quote(&self.headline(), headline_end)
-    }
+        let reason = Output { lines, times: self.times.clone() }.record_at(0, Source::Runtime);
 
-    /// Returns the banner, with the first line of the message and the place.
-    fn headline(&self) -> String {
-        if self.runtime == Runtime::Go {
-            let frame = top_frame(self.lines[1..].iter().map(String::as_str));
-            let place = frame.map(|function| format!(" (top frame: `{function}`)"));
-            return format!(
-                "net/http recovered from {}{}",
-                self.lines[0],
-                place.unwrap_or_default()
-            );
+        let mut detail = reason.quote();
+        if self.is_go_handler {
+            let place = reason.top_frame.as_ref().map(|name| format!(" (top frame: `{name}`)"));
+            detail = format!("net/http recovered from {detail}{}", place.unwrap_or_default());
         }
 
-        let second = self.lines.get(self.fatal_line().max(1));
-        let mut text = format!("{} {}", self.lines[0], second.map_or("", |line| line.trim()));
-
-        let mut stack = self.lines[..self.fatal_line()].iter();
-        if let Some(frame) = stack.rfind(|line| python_function(line).is_some()) {
-            text += &format!(" ({})", frame.trim());
-        }
-        text
-    }
-
-    /// Returns the words that tell this panic from others.
-    pub(crate) fn summary(&self) -> String {
-        let lines: Vec<&str> = self.lines.iter().map(String::as_str).collect();
-        signature(&lines, self.fatal_line())
-    }
-
-    /// Returns the panic alone, because the output of other threads must not exempt it.
-    pub(crate) fn last_words(&self) -> LastWords {
-        let fatal_message = match self.runtime {
-            Runtime::Go | Runtime::Rust | Runtime::Java => first_record(&self.lines).to_vec(),
-            Runtime::Python => vec![self.lines[self.fatal_line()].clone()],
-        };
-        LastWords {
-            lines: [&self.lines[..self.fatal_line()], &fatal_message].concat(),
-            fatal_message,
-            lead_in: Vec::new(),
-        }
+        let lines = [&self.lines[..1], &reason.message].concat();
+        (LastWords { lines, reason: Some(reason) }, detail)
     }
 }
 
@@ -148,9 +83,9 @@ pub(crate) struct ThreadPanics(VecDeque<PanicOutput>);
 impl ThreadPanics {
     /// Takes note of a line of the server's output.
     pub(crate) fn observe(&mut self, line: &str, now: Nanos) {
-        if let Some(runtime) = Runtime::of_banner(line) {
+        if is_banner(line) {
             self.0.push_back(PanicOutput {
-                runtime,
+                is_go_handler: go_message(line).is_some(),
                 at: now,
                 lines: Vec::new(),
                 times: Vec::new(),
@@ -172,14 +107,12 @@ impl ThreadPanics {
         self.0.drain(..count).collect()
     }
 
-    /// Drops the panic that explains an exit, and those that follow its fatal line. An earlier one is
+    /// Drops the panic that explains an exit, and those that follow its reason. An earlier one is
     /// a separate bug, which an exempt exit must not hide.
     pub(crate) fn drop_last_words(&mut self, words: &LastWords) {
-        let Some(fatal) = words.fatal_message.first() else { return };
-        self.0.retain(|panic| {
-            !panic.last_words().lines.contains(fatal)
-                && !words.fatal_message.contains(&panic.lines[0])
-        });
+        if let Some(reason) = &words.reason {
+            self.0.retain(|panic| panic.at < reason.at);
+        }
     }
 }
 
@@ -193,7 +126,7 @@ mod tests {
     fn summary(log: &str) -> Option<String> {
         let mut panics = ThreadPanics::default();
         log.lines().for_each(|line| panics.observe(line, 0));
-        Some(panics.take_due(EXPLANATION_WINDOW).first()?.summary())
+        Some(panics.take_due(EXPLANATION_WINDOW).first()?.last_words().0.reason?.summary)
     }
 
     #[test]

@@ -55,6 +55,7 @@ impl Deployment {
             succeeded: matches!(exit, Exit::Status(0)),
             summary: "".into(),
             detail: detail.as_str().into(),
+            remarks: Vec::new(),
         });
         exec.output.borrow_mut().has_succeeded = matches!(exit, Exit::Status(0));
         exec.output.borrow_mut().ending = Some(Ok(detail));

@@ -366,6 +366,7 @@ fn node_that_is_not_ready_is_shown_with_its_last_response() {
             succeeded: false,
             summary: "".into(),
             detail: detail.into(),
+            remarks: Vec::new(),
         });
     }
 
