@@ -7,6 +7,7 @@
 //! | Condition | Matches |
 //! |---|---|
 //! | `node:n1` | events that involve the node, including messages and snapshots that it sends or receives |
+//! | `node:op`, `node:workload` | events of the operator's programs, or of an in-process workload |
 //! | `from:n1`, `to:n3` | messages and snapshots with this sender or receiver |
 //! | `client:c2` | events that belong to one of the client's operations |
 //! | `op:c2.4` | events that belong to the operation, and violations that involve it |
@@ -85,6 +86,8 @@ struct Term {
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Predicate {
     Node(u64),
+    /// The name under which a timeline shows the user's own code: `op` or `workload`.
+    Actor(String),
     From(u64),
     To(u64),
     Client(u64),
@@ -231,6 +234,7 @@ impl Query {
     pub fn matches_log(&self, record: &LogRecord) -> bool {
         let matches = |test: &Predicate| match test {
             Predicate::Node(id) => record.turn.node == *id,
+            Predicate::Actor(name) => crate::SourceName(record.turn.node).to_string() == *name,
             Predicate::Kind(kind) => kind == LOG_KIND,
             Predicate::Number(Number::Seq, range) => range.contains(Some(record.turn.events)),
             Predicate::Number(Number::Time, range) => range.contains(Some(record.turn.at)),
@@ -360,6 +364,7 @@ fn parse_predicate(word: &str) -> Result<Predicate, String> {
     let expected = |what: &str| format!("invalid condition `{word}`: expected {what}");
     let range = |scale: fn(&str) -> Option<u64>| Range::parse(value, scale);
     match key {
+        "node" if matches!(value, "op" | "workload") => Ok(Predicate::Actor(value.to_owned())),
         "node" => parse_prefixed_number(value, 'n')
             .map(Predicate::Node)
             .ok_or(expected("a node, as in `node:n1`")),
@@ -474,6 +479,7 @@ impl Predicate {
         let about = || kind.subject();
         match self {
             Predicate::Node(id) => involves_node(kind, *id),
+            Predicate::Actor(name) => crate::text::actor_name(kind) == *name,
             Predicate::From(id) => endpoints(kind).is_some_and(|(from, _)| from == *id),
             Predicate::To(id) => endpoints(kind).is_some_and(|(_, to)| to == *id),
             Predicate::Client(id) => about().op.is_some_and(|op| op.client == *id),

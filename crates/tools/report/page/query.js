@@ -44,7 +44,7 @@ function matchingLogs({ about }, text) {
 }
 
 const ID_TERMS = {
-  node: [/^n\d+$/, 'a node, as in node:n1'],
+  node: [/^(n\d+|op|workload)$/, 'a node, as in node:n1'],
   from: [/^n\d+$/, 'a node, as in from:n1'],
   to: [/^n\d+$/, 'a node, as in to:n3'],
   client: [/^[cw]\d+$/, 'a client, as in client:c2'],
@@ -182,6 +182,7 @@ function unknownKind(word, kinds) {
 
 /** Returns true if an event involves the node, including as the sender or receiver of a message. */
 function involvesNode(event, id) {
+  if (id === 'op') return !event.node && /^(log\.line|program\.|app\.(assertion-failed|sometimes))/.test(event.k);
   if (event.k === 'op.attempt') return event.to === id;
   if (event.k === 'check.violation' || event.k === 'fault.start') return Boolean(event.nodes?.includes(id));
   if (event.k === 'admin.invoke') return event.to === id || Boolean(event.changes?.some((change) => change[1] === id));

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value, json};
 use squall_system::diagnostics::LogRecord;
-use squall_system::{MessageKind, NodeId};
+use squall_system::{DiskFault, MessageKind, NodeId};
 use squall_trace::text::STACKS_TARGET;
 use squall_trace::{Event, EventKind, SourceName, text};
 
@@ -16,6 +16,9 @@ const MAX_CONTENTS_CHARS: usize = 100;
 
 /// The length of a request or a response in a table. It suffices for one with a short value.
 const MAX_WIRE_CHARS: usize = 480;
+
+/// The number of unsynced files that the row of a power failure names.
+const MAX_NAMED_FILES: usize = 3;
 
 /// The length of a log line in a table.
 const MAX_LOG_CHARS: usize = 160;
@@ -53,6 +56,8 @@ pub struct Explanation {
     pub(super) events: BTreeMap<u64, Event>,
     /// The cited events in which a restarting node reports an entry from its disk.
     pub(super) recovered_entries: BTreeSet<u64>,
+    /// The files with unsynced writes at each cited power failure that has lost data.
+    pub(super) files_at_risk: BTreeMap<u64, Vec<String>>,
 }
 
 /// A list of related facts in an [`Explanation`].
@@ -139,11 +144,34 @@ impl Explanation {
         self.sections.retain(|section| section.title != title);
 
         let mut facts = self.timeline.rows.clone();
-        sort_by_time(&mut facts);
+        self.sort(&mut facts);
         if !facts.is_empty() {
             self.sections.push(ExplanationSection { title, facts });
         }
         self.sections.sort_by_key(ExplanationSection::position);
+    }
+
+    /// Sorts the rows of a timeline in the order in which they have happened.
+    ///
+    /// A server's failed or damaged reads are only recorded at the end of its turn, after the log lines
+    /// in which it has reacted to them. So each moves ahead of its node's lines of the same instant.
+    fn sort(&self, rows: &mut [Fact]) {
+        sort_by_time(rows);
+
+        let event_of = |row: &Fact| self.events.get(&row.step).filter(|_| row.is_event());
+        for position in 1..rows.len() {
+            let Some(read) = event_of(&rows[position]).filter(|event| is_bad_read(event)) else {
+                continue;
+            };
+            let is_reaction = |row: &&Fact| {
+                event_of(row).is_some_and(|event| {
+                    let is_line = matches!(event.kind, EventKind::Log { .. });
+                    is_line && event.at == read.at && row.node == rows[position].node
+                })
+            };
+            let reactions = rows[..position].iter().rev().take_while(is_reaction).count();
+            rows[position - reactions..=position].rotate_right(1);
+        }
     }
 
     /// Formats the explanation for an 80-column terminal: the violation, the clues, the timeline
@@ -223,7 +251,7 @@ impl Explanation {
         for section in self.sections.iter().filter(|section| section.is_leading()) {
             let mut facts = facts_of(section.title);
             if section.title != ExplanationSection::STACKS {
-                sort_by_time(&mut facts);
+                self.sort(&mut facts);
             }
             let mut lines = match section.facts.len() {
                 _ if facts.is_empty() => continue,
@@ -335,6 +363,14 @@ impl Explanation {
             described = described.replacen("appends", "recovers", 1);
         }
 
+        if let Some(files) = self.files_at_risk.get(&seq) {
+            let (named, others) = files.split_at(files.len().min(MAX_NAMED_FILES));
+            described += &format!("; unsynced: {}", named.join(", "));
+            if !others.is_empty() {
+                described += &format!(" and {} more", others.len());
+            }
+        }
+
         // The sequence number already identifies a message, so its ID is left out.
         let id = event.kind.subject().message.map_or(String::new(), |id| format!(" [{id}]"));
         let time = text::format_time(event.at);
@@ -374,6 +410,15 @@ impl Explanation {
             }
             _ => None,
         }
+    }
+}
+
+/// Returns whether `event` is a server's read that has failed, or has returned damaged bytes.
+fn is_bad_read(event: &Event) -> bool {
+    match event.kind {
+        EventKind::DiskFault { what: DiskFault::IoError, .. } => event.cause == Event::NO_CAUSE,
+        EventKind::DamageRead { .. } => true,
+        _ => false,
     }
 }
 

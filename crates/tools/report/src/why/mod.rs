@@ -317,6 +317,11 @@ impl<'a> Builder<'a> {
             timeline.show(latest_cited.take(LEADING_HISTORY_ROWS));
         }
 
+        if let EventKind::AssertionFailed { node: 0, .. } = last.kind {
+            let named = workload::named_nodes(&violation.message);
+            timeline.show(workload::changes_of_state(trace, named, last));
+        }
+
         let named = operations::named_in(violation, ops);
         self.add_context(&mut timeline, &clues, cited, &named, last);
         let room = HISTORY_ROWS.saturating_sub(timeline.rows.len());
@@ -645,10 +650,24 @@ impl<'a> Builder<'a> {
         let recovered = cited.iter().filter(|event| self.trace.is_recovered_entry(event));
         let recovered_entries = recovered.map(|event| event.seq).collect();
         let notation = explain_tiers(self.trace);
+        let files =
+            cited.iter().map(|event| (event.seq, storage::files_at_risk(self.trace, event)));
+        let files_at_risk = files.filter(|(_, files)| !files.is_empty()).collect();
         let events = cited.into_iter().map(|event| (event.seq, event.clone())).collect();
 
         let about = explanation::abbreviate(&self.explanation.about);
-        Explanation { about, notation, events, recovered_entries, ..self.explanation }
+        let mut explanation = Explanation {
+            about,
+            notation,
+            events,
+            recovered_entries,
+            files_at_risk,
+            ..self.explanation
+        };
+
+        // The order of the rows depends on the events that they cite.
+        explanation.arrange();
+        explanation
     }
 }
 

@@ -168,6 +168,12 @@ pub(super) fn unsynced_name(
     Some(Fact::new(reply, Claim::UnsyncedName { path: path.to_owned() }).citing([change, crash]))
 }
 
+/// Returns the files that had unsynced writes when the power failure `crash` lost some of those.
+pub(super) fn files_at_risk(trace: Trace<'_>, crash: &Event) -> Vec<String> {
+    let Some(node) = node_of(crash).filter(|_| has_lost_data(crash)) else { return Vec::new() };
+    UnsyncedChanges::before(trace, node, crash.seq).writes.into_keys().map(str::to_owned).collect()
+}
+
 /// Returns `true` if `crash` is a power failure that has lost or torn a write.
 fn has_lost_data(crash: &Event) -> bool {
     matches!(crash.kind, EventKind::Crash { how: CrashKind::Power, lost_bytes, torn_writes, .. }

@@ -1,16 +1,17 @@
 //! The view of a failure that a workload has reported.
 //!
 //! The trace doesn't show which of the calls contradict each other, so this view makes no claim. It
-//! shows each client's last calls, and the elections and faults that took place among them.
+//! shows each client's last calls, the restarts and snapshots of the nodes involved, and the faults that
+//! took place among those calls.
 
 use std::collections::BTreeMap;
 
 use squall_history::Outcome;
 use squall_history::line::parse_op_id;
-use squall_system::{ClientId, Output};
+use squall_system::{ClientId, NodeSet, Output, RaftEvent};
 use squall_trace::{Event, EventKind};
 
-use super::index::Trace;
+use super::index::{Trace, actor_of, node_of, node_set, raft};
 use super::timeline::Timeline;
 
 /// The number of each client's latest calls that are shown.
@@ -59,10 +60,25 @@ pub(super) fn timeline(trace: Trace<'_>, failure: &Event, message: &str) -> Time
     timeline.show(results.flat_map(|call| call.events()));
     timeline.show([failure]);
 
-    // Add the elections and faults since the earliest of these calls.
+    // The nodes involved are those that the message names, or else the one that has answered last.
     let since = timeline.rows.iter().map(|row| row.step).min().unwrap_or(0);
     let recent = trace.between(since..failure.seq).iter().rev();
-    let elections = recent.clone().filter(|event| event.kind.new_leader().is_some());
+    let mut nodes = named_nodes(message);
+    if nodes.is_empty() {
+        let returns =
+            clients.values().filter_map(|calls| calls.iter().rev().find_map(|call| call.returned));
+        nodes = node_set(returns.max_by_key(|event| event.seq).and_then(actor_of));
+    }
+
+    // A wrong answer often follows a restart or a snapshot, so these rows go first.
+    let calls = std::mem::take(&mut timeline.rows);
+    timeline.show(changes_of_state(trace, nodes, failure));
+    timeline.add(calls);
+
+    // Add the faults since the earliest of these calls, and the elections that those nodes have won.
+    let elections = recent.clone().filter(|event| {
+        event.kind.new_leader().is_some() && node_of(event).is_some_and(|node| nodes.contains(node))
+    });
     timeline.show(elections.take(CONTEXT_EVENTS));
     let faults = recent.filter(|event| matches!(event.kind, EventKind::FaultStart { .. }));
     timeline.show(faults.take(CONTEXT_EVENTS));
@@ -72,6 +88,26 @@ pub(super) fn timeline(trace: Trace<'_>, failure: &Event, message: &str) -> Time
         timeline.show(calls.flat_map(|call| call.events()));
     }
     timeline
+}
+
+/// Returns the nodes that `message` names, as in `n4`.
+pub(super) fn named_nodes(message: &str) -> NodeSet {
+    let words = message.split(|c: char| !c.is_ascii_alphanumeric());
+    node_set(words.filter_map(|word| word.strip_prefix('n')?.parse().ok()))
+}
+
+/// Returns the last event before `failure` in which each of the `nodes` has replaced its whole state, by
+/// restarting or by installing a snapshot.
+pub(super) fn changes_of_state<'a>(
+    trace: Trace<'a>,
+    nodes: NodeSet,
+    failure: &Event,
+) -> Vec<&'a Event> {
+    let replaces_state = |event: &&Event| {
+        matches!(event.kind, EventKind::Start { incarnation: 1.., .. })
+            || matches!(raft(event), Some(RaftEvent::SnapshotInstalled { .. }))
+    };
+    nodes.iter().filter_map(|node| trace.at(node, 0..failure.seq).rfind(replaces_state)).collect()
 }
 
 /// Returns the calls of each of the workload's clients, oldest first.

@@ -353,6 +353,65 @@ fn failure_of_the_workload_violates_a_property_of_the_users_programs() {
 }
 
 #[test]
+fn failure_of_a_workload_shows_the_snapshot_of_the_node_that_it_names() {
+    for workload in [0, squall_trace::WORKLOAD] {
+        let mut trace = servers(4);
+        trace.invoke(WRITE, Op::Get { key: "x".into() }, 4);
+        trace.role(2, Role::Leader, 2);
+        for node in [3, 4] {
+            trace.raft_event(
+                node,
+                RaftEvent::SnapshotInstalled { index: 9, term: Some(2), digest: None },
+            );
+        }
+        let message = "n4 has missed an event";
+        let failure = EventKind::AssertionFailed {
+            node: workload,
+            name: "watch".into(),
+            message: message.into(),
+        };
+        let core = vec![trace.add(failure)];
+        let found =
+            Violation { core, ..Violation::new(Signature::new("sut", "assertion"), message) };
+        trace.add(EventKind::Violation { found: found.into() });
+
+        let text = trace.verified().render(None);
+        assert!(text.contains("n4  installs") && !text.contains("n3  "), "{text}");
+        assert!(!text.contains("leader"), "{text}");
+    }
+}
+
+#[test]
+fn power_failure_names_the_files_that_were_unsynced() {
+    let mut trace = servers(1);
+    for (act, path) in
+        [(EffectKind::Write, "snapshot"), (EffectKind::Write, "wal"), (EffectKind::Sync, "wal")]
+    {
+        trace.disk(1, act, path);
+    }
+    let crash = trace.crash(1, CrashKind::Power);
+    trace.violation("sut", "halt", &[crash], &[]);
+
+    let text = trace.verified().render(None);
+    assert!(text.contains("unsynced: snapshot\n"), "{text}");
+}
+
+#[test]
+fn failed_read_precedes_the_crash_report_that_it_has_caused() {
+    let mut trace = servers(1);
+    let text = "panic: cannot read the log".into();
+    let line = trace.add(EventKind::Log { node: 1, program: "".into(), text, unusual: true });
+    let read = trace.disk_fault(1, DiskFault::IoError);
+    trace.events[line as usize].at = trace.events[read as usize].at;
+    let exit =
+        trace.add(EventKind::Halt { node: 1, reason: HaltReason::Exited, detail: "".into() });
+    trace.violation("sut", "halt", &[exit], &[]);
+
+    let steps = Vec::from_iter(trace.verified().sections[0].facts.iter().map(|fact| fact.step));
+    assert!(steps.ends_with(&[read, line, exit]), "{steps:?}");
+}
+
+#[test]
 fn node_that_is_not_ready_is_shown_with_its_last_response() {
     let mut trace = servers(2);
     trace.crash(1, CrashKind::Kill);
