@@ -4,6 +4,7 @@
 // The determinism lints don't apply here, because these tests start processes and read files.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
+mod account;
 mod bad_input;
 mod blind_seeds;
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]

@@ -130,7 +130,8 @@ fn sweep_reports_faults_that_never_had_an_effect() {
     tmp.write("idle.toml", format!("{PASSING}{swarm}"));
     let result = run(&tmp, "sweep idle.toml --seeds 0..2");
     assert!(
-        result.code == 0 && result.stdout.contains("faults not tested (no effect in idle): links"),
+        result.code == 0
+            && result.stdout.contains("faults without effect in 2 runs of idle: links"),
         "{result:?}"
     );
     let result = run(&tmp, "sweep idle.toml --seeds 0..2 --sut squall-demo");

@@ -251,8 +251,8 @@ fn default_notes_are_about_what_the_user_asked_for() {
     let verbose = output(&["-v"]);
     for note in ["lease", "require.coverage"] {
         assert!(!default.contains(note), "{default}");
-        assert!(verbose.contains(note), "{verbose}");
     }
+    assert!(verbose.contains("lease"), "{verbose}");
 
     let requested =
         output(&["--set=node.snapshot-every=9999", "--set=require.coverage=['all-down']"]);

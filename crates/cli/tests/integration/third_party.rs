@@ -116,7 +116,7 @@ fn untested_checks_are_reported() {
     let result = run(&tmp, "", &["run", "s.toml", "--seed", "1", "-v"]);
     let (_, idle) = result
         .stdout
-        .split_once("not tested (nothing to check): ")
+        .split_once("not tested (not declared or not used): ")
         .unwrap_or_else(|| panic!("{result:?}"));
     let (idle, _) = idle.split_once(" note ").unwrap_or((idle, ""));
     for check in ["config-safety", "log-matching", "commit-quorum", "vote-persistence"] {
@@ -124,13 +124,12 @@ fn untested_checks_are_reported() {
     }
     assert!(!idle.contains("linearizable"), "{idle}");
     let result = run(&tmp, "", &["run", "s.toml", "--seed", "1", "--format", "json"]);
-    let checks = &result.json()["details"]["checks"];
-    assert_eq!(checks["linearizable"], "tested", "{checks}");
-    assert_eq!(checks["vote-persistence"], "not tested", "{checks}");
+    let held = result.json()["details"]["account"]["held"].to_string();
+    assert!(held.contains("linearizable") && !held.contains("vote-persistence"), "{held}");
     let sweep = ["sweep", "s.toml", "--seeds", "3", "--seed", "1", "--junit", "j.xml"];
     let result = run(&tmp, "", &sweep);
     assert_eq!(result.code, 0, "{result:?}");
-    assert!(result.stdout.contains("not tested (nothing to check): "), "{result:?}");
+    assert!(result.stdout.contains("not tested (too few Raft events): "), "{result:?}");
     let junit = std::fs::read_to_string(tmp.path("j.xml")).expect("cannot read the report");
     let skipped =
         "<skipped message=\"not tested: this check had nothing to verify in any of the 3 runs\"/>";
@@ -260,9 +259,9 @@ fn third_party_binary_uses_only_the_bugs_that_its_systems_declare() {
 fn unsupported_setting_is_reported_and_is_an_error_on_the_command_line() {
     let tmp = TestDir::empty("unsupported-setting");
     tmp.write("s.toml", format!("{SCENARIO}[node]\nsnapshot-every = 3\n"));
-    let result = run(&tmp, "", &["run", "s.toml", "--seed", "1"]);
+    let result = run(&tmp, "", &["run", "s.toml", "--seed", "1", "-v"]);
     assert!(result.code == 0 && result.stdout.contains("node.snapshot-every"), "{result:?}");
-    let result = run(&tmp, "forget", &["run", "s.toml", "--seed", "1"]);
+    let result = run(&tmp, "forget", &["run", "s.toml", "--seed", "1", "-v"]);
     assert!(result.code == 100 && result.stdout.contains("node.snapshot-every"), "{result:?}");
     let json = run(&tmp, "", &["run", "s.toml", "--seed", "1", "--format", "json"]).json();
     assert!(json["details"]["not_tested"].to_string().contains("node.snapshot-every"), "{json}");

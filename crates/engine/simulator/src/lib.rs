@@ -62,4 +62,4 @@ pub use squall_checker::liveness::{
 };
 pub use suspect::{ProbeResult, Suspect};
 pub use workload::{GeneratedOp, WorkloadGenerator, final_reads, key_name};
-pub use world::{RunReport, SkippedStep};
+pub use world::{RunReport, RunSetup, SkippedStep};

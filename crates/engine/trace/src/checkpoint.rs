@@ -8,9 +8,10 @@ use std::collections::BTreeMap;
 use squall_system::diagnostics::{Level, LogRecord};
 use squall_system::{MessageKind, Nanos, NodeId};
 
+use crate::account::Account;
 use crate::codec::{
-    Codec, Counts, Flatten, Hex, HostFacts, KindTable as _, MaybeName, MaybeText, Name,
-    NonEmptyText, Number, Source, Text, fields, first,
+    Codec, Counts, Flatten, Hex, HostFacts, KindTable as _, MaybeAccount, MaybeName, MaybeText,
+    Name, NonEmptyText, Number, Source, Text, fields, first,
 };
 use crate::event::{Event, EventKind};
 use crate::json::Line;
@@ -103,6 +104,8 @@ fields! {
         /// For a server, the facts about each of the host's files that the run has used or looked
         /// for, such as its length and checksum, and about the description and the machine.
         host: BTreeMap<String, Vec<String>> = HostFacts,
+        /// What the run has checked, excused, relaxed and left out. Older traces lack it.
+        account: Option<Account> = MaybeAccount,
     }
 }
 

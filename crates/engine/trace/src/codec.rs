@@ -18,6 +18,7 @@ use squall_system::{
     ReadPath, RequestId, hash_name,
 };
 
+use crate::account::Account;
 use crate::json::LineSchema;
 use crate::json::{
     ClientText, Data, DigestText, FLAT, FaultText, Line, LinkText, MessageText, NodeList, NodeText,
@@ -126,6 +127,7 @@ macro_rules! markers {
 markers!(Number Flag Term Index Hex Text Name NameText Node Peer Nodes FaultRef OpRef ClientOp Request);
 markers!(OpList KindList Texts Variations GroupList LinkList LogEntries Counts Flatten Nested);
 markers!(Source Sent SentTo Received MessageType SummaryFields OpFields AdminFields ViolationFields Facts);
+markers!(AccountFields);
 
 /// A string type that a field may have.
 pub(crate) trait StringType: AsRef<str> + From<String> {}
@@ -193,6 +195,7 @@ codecs! {
     }
     for Counts: BTreeMap<String, u64> => BTreeMap<String, u64> { |counts| counts, |wire| wire }
     for Facts: BTreeMap<String, Vec<String>> => BTreeMap<String, Vec<String>> { |facts| facts, |wire| wire }
+    for AccountFields: Account => Account { |account| account, |wire| wire }
     for Sent: MessageId => MessageWire, at FLAT {
         |id| MessageWire::new(id.from, *id, None), |wire| wire.msg.0,
         subject: |about| (about.node, about.message) = (Some(id.from), Some(*id)), hash: id
@@ -251,6 +254,7 @@ pub(crate) type ErrorText = Unhashed<Text>;
 pub(crate) type MaybeErrorText = Maybe<ErrorText>;
 pub(crate) type DeclaredKinds = Unhashed<NonDefault<KindList>>;
 pub(crate) type HostFacts = NonDefault<Facts>;
+pub(crate) type MaybeAccount = Maybe<AccountFields>;
 pub(crate) type HostTexts = Unhashed<Texts>;
 pub(crate) type Remarks = Unhashed<NonDefault<Texts>>;
 pub(crate) type NonEmptyText = NonDefault<Text>;

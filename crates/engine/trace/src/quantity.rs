@@ -1,4 +1,4 @@
-//! Parsing of durations and other decimal quantities, for scenarios, filters and flags.
+//! Parsing of durations and other decimal quantities, and formatting of counts.
 //!
 //! All conversions use integer arithmetic on the decimal digits, so values are exact and identical
 //! on every platform.
@@ -73,6 +73,26 @@ pub fn scale_decimal(digits: &str, scale: u128) -> Option<u64> {
         return None;
     };
     u64::try_from(product).ok()
+}
+
+/// Formats a number with thousands separators, such as `41,377`.
+#[must_use]
+pub fn format_thousands(number: u64) -> String {
+    let digits = number.to_string();
+    let mut text = String::with_capacity(digits.len() + digits.len() / 3);
+    for (position, digit) in digits.char_indices() {
+        if position > 0 && (digits.len() - position).is_multiple_of(3) {
+            text.push(',');
+        }
+        text.push(digit);
+    }
+    text
+}
+
+/// Formats a number with the singular or plural form of a noun, such as `1,200 runs`.
+#[must_use]
+pub fn format_count(number: u64, one: &str, many: &str) -> String {
+    format!("{} {}", format_thousands(number), if number == 1 { one } else { many })
 }
 
 #[cfg(test)]

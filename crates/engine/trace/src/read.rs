@@ -554,6 +554,7 @@ mod tests {
             signature: "linearizable/stale-read".parse().ok(),
             counts: [].into(),
             host: [("/etc/shells".into(), vec!["missing".into()])].into(),
+            account: None,
         };
         for event in events {
             hash.update(event);

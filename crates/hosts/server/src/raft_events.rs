@@ -96,8 +96,8 @@ impl ReportedFields {
             (
                 Apply,
                 self.has_state || self.state_digests.len() > 1,
-                "`apply` never had a `state` or a changing `digest`, so the replicas' states are not compared \
-                 with each other or with their snapshots",
+                "`apply` never had a `state` or a changing `digest`, so the events can't show a wrong state \
+                 at an entry or in a snapshot",
             ),
             (
                 SnapshotTaken,
@@ -196,7 +196,7 @@ impl DeclaredEvents {
     }
 
     /// Names the rules that need both `persisted` and `recovered`, although their checks don't.
-    fn describe_unchecked_restarts(self) -> Option<String> {
+    pub(crate) fn describe_unchecked_restarts(self) -> Option<String> {
         let missing = Kinds::of(&[Persisted, Recovered]).difference(self.listed);
         if missing.is_empty() {
             return None;

@@ -5,6 +5,7 @@
 //! keys that it rests on, whether or not they have made a difference in its runs.
 
 use squall_scenario::format_duration;
+use squall_trace::account::{Note, NoteKind};
 
 use crate::Server;
 
@@ -63,33 +64,30 @@ impl Server {
         keys.filter_map(|key| Some((key, self.format_if_relaxing(key)?))).collect()
     }
 
-    /// Returns a sentence about everything that the description leaves unchecked, if there is anything.
-    #[must_use]
-    pub fn describe_relaxations(&self) -> Option<String> {
-        let mut clauses = Vec::new();
+    /// Returns the notes on everything that the description leaves unchecked.
+    pub(crate) fn describe_relaxations(&self) -> Vec<Note> {
+        let keys = self.relaxing_keys().into_iter().map(|(_, text)| text);
+        let mut notes =
+            Vec::from_iter(Note::list(NoteKind::Relaxed, "the test is relaxed by", keys));
 
-        let keys = Vec::from_iter(self.relaxing_keys().into_iter().map(|(_, text)| text));
-        if !keys.is_empty() {
-            clauses.push(format!("the test is relaxed by {}", keys.join(", ")));
-        }
-        clauses.extend(self.describe_missing_writes());
+        notes.extend(self.describe_missing_writes());
         if !self.description.is_single_node {
-            clauses.extend(self.describe_fixed_size());
-            clauses.extend(self.describe_missing_events());
+            notes.extend(self.describe_fixed_size());
+            notes.extend(self.describe_missing_events());
         }
-
-        (!clauses.is_empty()).then(|| clauses.join("; "))
+        notes
     }
 
-    /// Returns a clause if the cluster could have five voters, but the description can't start them.
-    fn describe_fixed_size(&self) -> Option<String> {
+    /// Returns a note if the cluster could have five voters, but the description can't start them.
+    fn describe_fixed_size(&self) -> Option<Note> {
         let description = &self.description;
         let is_fixed = description.max_nodes == u64::MAX && !description.adapts_to_cluster_size();
-        is_fixed.then(|| "without `{cluster}` or `{nodes}`, no run has five voters".to_owned())
+        let text = "without `{cluster}` or `{nodes}`, no run has five voters";
+        is_fixed.then(|| Note::sentence(NoteKind::Minor, text))
     }
 
-    /// Returns a clause about the kinds of write that the clients lack, and that some bugs need.
-    fn describe_missing_writes(&self) -> Option<String> {
+    /// Returns a note about the kinds of write that the clients lack, and that some bugs need.
+    fn describe_missing_writes(&self) -> Option<Note> {
         if !self.description.has_clients() {
             return None;
         }
@@ -103,18 +101,25 @@ impl Server {
                 ("`delete` and `append`", "a restore that keeps old keys or a repeated write")
             }
         };
-        Some(format!("without {keys}, {bugs} may pass"))
+        Some(Note::sentence(NoteKind::Unused, format!("without {keys}, {bugs} may pass")))
     }
 
-    /// Returns a clause about the checks that are off, because the server lacks their Raft events.
-    fn describe_missing_events(&self) -> Option<String> {
+    /// Returns the notes about the checks that are off, because the server lacks their Raft events.
+    fn describe_missing_events(&self) -> Vec<Note> {
         let events = self.description.raft_events;
         if events.listed.is_empty() {
-            return Some("without `raft-events`, Raft's invariants were not checked".to_owned());
+            let text = "without `raft-events`, Raft's invariants were not checked";
+            return vec![Note::sentence(NoteKind::CheckOff, text)];
         }
 
-        let disabled = events.disabled_checks().join(", ");
-        (!disabled.is_empty()).then(|| format!("`raft-events` lacks the events for {disabled}"))
+        // A node that forgets its term or skips a sync would pass, which is the gravest gap.
+        let restarts = events.describe_unchecked_restarts();
+        let mut notes =
+            Vec::from_iter(restarts.map(|text| Note::sentence(NoteKind::CheckOff, text)));
+
+        let heading = "`raft-events` lacks the events for";
+        notes.extend(Note::list(NoteKind::CheckOff, heading, events.disabled_checks()));
+        notes
     }
 
     /// Formats `key` with its value, unless that is as demanding as the default.

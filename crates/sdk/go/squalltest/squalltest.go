@@ -18,6 +18,7 @@ import (
 	"os"
 	"os/exec"
 	"path/filepath"
+	"regexp"
 	"slices"
 	"strconv"
 	"strings"
@@ -106,8 +107,11 @@ func (p *Program) Run(t testing.TB, scenario string, seed uint64, flags ...strin
 	return Result{Passed: err == nil, Failed: exited && exit.ExitCode() == exitFailed, Output: string(output)}
 }
 
+// notePattern matches an exemption or a note in the result of a run, with its continuation lines.
+var notePattern = regexp.MustCompile(`(?m)^ +(exempt|note)  .*(\n {10}.*)*`)
+
 // Check runs the seeds from 0 up to count, and ends the test at the first one that doesn't pass. It logs
-// the active workarounds, and the settings and faults that were not tested.
+// the exemptions and the notes of those runs, such as the one on active workarounds.
 func (p *Program) Check(t testing.TB, scenario string, count uint64, flags ...string) {
 	t.Helper()
 	first, count, err := selectSeeds(count, os.Getenv)
@@ -116,12 +120,12 @@ func (p *Program) Check(t testing.TB, scenario string, count uint64, flags ...st
 	}
 	logged := map[string]bool{}
 	for i := range count {
-		result := p.Run(t, scenario, first+i, append([]string{"--verbose"}, flags...)...)
+		result := p.Run(t, scenario, first+i, flags...)
 		if !result.Passed {
 			t.Fatalf("seed %d did not pass; to repeat it, run SQUALL_SEED=%[1]d go test -run '^%s$'\n%s", first+i, t.Name(), result.Output)
 		}
-		for note := range strings.SplitSeq(result.Output, "    note  ") {
-			if (strings.HasPrefix(note, "avoided: ") || strings.HasPrefix(note, "not tested, because ")) && !logged[note] {
+		for _, note := range notePattern.FindAllString(result.Output, -1) {
+			if !logged[note] {
 				logged[note] = true
 				t.Log(strings.Join(strings.Fields(note), " "))
 			}

@@ -6,7 +6,6 @@ pub(crate) mod chunks;
 pub(crate) mod interrupt;
 pub(crate) mod logs;
 pub(crate) mod record;
-pub(crate) mod relaxations;
 pub(crate) mod rerun;
 pub(crate) mod shrinking;
 pub(crate) mod signals;

@@ -3,14 +3,14 @@
 mod orphans;
 mod saved_cases;
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
-use std::io;
+use std::io::{self, Write};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
 use squall_scenario::{Case, Evidence};
 use squall_simulator::RunDivergence;
+use squall_trace::account::{Account, ScenarioTotals};
 use squall_trace::text::{escape_controls, format_log_line, shell_quote};
 use squall_trace::{Question, Tally, TestVerdict};
 
@@ -21,11 +21,12 @@ use crate::internal::verification::{CaseResult, Outcome};
 use crate::scenario::ScenarioSource;
 
 use crate::internal::{logging, seed};
-use crate::{Scenario, Simulation, SimulationReport, Sut};
+use crate::{Simulation, SimulationReport, Sut};
 
 const SEED_VARIABLE: &str = "SQUALL_SEED";
 const SEEDS_VARIABLE: &str = "SQUALL_SEEDS";
 const SCENARIO_VARIABLE: &str = "SQUALL_SCENARIO";
+const VERBOSE_VARIABLE: &str = "SQUALL_VERBOSE";
 const MAX_EVENTS_VARIABLE: &str = "SQUALL_MAX_EVENTS";
 
 /// Runs seeds `0..seeds` of a scenario, and panics at the first failure.
@@ -47,7 +48,8 @@ impl Simulation {
     /// The panic message explains the violation and ends with a command that reproduces it. The
     /// trace is saved in the [artifact directory](Self::artifact_dir), with an HTML report.
     ///
-    /// Unsupported settings, and kinds of fault that never had an effect, are printed to stderr.
+    /// The exemptions that have applied, and the most important gaps in the test, are printed to stderr
+    /// as by `squall sweep`, even if the test passes.
     ///
     /// A new violation is also saved as a case, in a subdirectory of `tests/regressions` that is named
     /// after the test. Commit that file. The test then verifies it before it runs its own seeds, with as
@@ -66,6 +68,7 @@ impl Simulation {
     /// | `SQUALL_SEEDS=1000` | runs 1,000 seeds, starting at `SQUALL_SEED` or `seeds.start` |
     /// | `SQUALL_SCENARIO=swarm` | runs a different scenario |
     /// | `SQUALL_MAX_EVENTS=5M` | allows that many events to save or verify a case, instead of 500k |
+    /// | `SQUALL_VERBOSE=1` | prints all notes, and the checks that have held |
     /// | `RUST_LOG=debug` | prints the system's log records for a failing seed |
     ///
     /// # Panics
@@ -99,7 +102,8 @@ impl Simulation {
         let Selection { first, count, .. } = *selection;
         let mut tally = Tally::default();
         let mut evidence = Evidence::default();
-        let mut untested = Untested::default();
+        let mut totals = ScenarioTotals::default();
+        let mut has_skipped_fault = false;
         for seed in (0..count).map_while(|n| first.checked_add(n)) {
             let report = simulation.run_scenario(&scenario, seed).checked();
             let report = report.map_err(|error| format!("invalid test setup: {error}"))?;
@@ -113,9 +117,10 @@ impl Simulation {
                     message + &self.save_case(&scenario, &report, have_cases_passed, selection)
                 );
             }
-            untested.add(&report);
+            totals.add(&report.report.totals());
+            has_skipped_fault |= report.counters().outside > 0;
         }
-        untested.report(&scenario, self.sut.name())?;
+        self.report_account(totals, has_skipped_fault)?;
 
         // Skip the requirements when reproducing a single seed.
         if selection.is_reproduction {
@@ -149,9 +154,9 @@ impl Simulation {
         let saved =
             saved.map_err(|error| CaseFailure::invalid(format!("invalid test setup: {error}")))?;
 
-        let mut untested = Untested::default();
-        untested.add(&saved);
-        untested.report(&case.scenario, self.sut.name()).map_err(CaseFailure::invalid)?;
+        let has_skipped_fault = saved.counters().outside > 0;
+        self.report_account(saved.report.totals(), has_skipped_fault)
+            .map_err(CaseFailure::invalid)?;
 
         let run = self.plan(&case.scenario, case.seed);
         let budget = Budget::new(&run, Some(selection.max_events));
@@ -193,6 +198,35 @@ impl Simulation {
         Err(Box::new(CaseFailure { message: text, outcome, report: Some(report) }))
     }
 
+    /// Prints the account of the runs in `totals`.
+    ///
+    /// Returns an error instead if the system has skipped a fault, and supports none of the others.
+    fn report_account(
+        &self,
+        totals: ScenarioTotals,
+        has_skipped_fault: bool,
+    ) -> Result<(), String> {
+        let system = self.sut.name();
+        let scenario = totals.name.clone();
+        if has_skipped_fault && totals.tested.faults.is_empty() {
+            let skipped = totals.tested.not_tested.values().flat_map(|items| items.keys().cloned());
+            return Err(format!(
+                "{system} supports none of the faults in scenario `{scenario}`, so none was \
+                 injected. It has skipped {}.\nChoose another scenario, or declare support for \
+                 these faults in the system's `Contract`.",
+                Vec::from_iter(skipped).join(", ")
+            ));
+        }
+
+        // `cargo test` hides what a passing test prints with `eprint!`, so write to the stream itself.
+        let lines = format_account(&Account::new(&[totals]));
+        if !lines.is_empty() {
+            let text = format!("\n{system}, scenario `{scenario}`:\n{lines}");
+            let _ = io::stderr().write_all(printable(&text).as_bytes());
+        }
+        Ok(())
+    }
+
     fn failure_message(&self, report: &SimulationReport, reproduce: &str) -> String {
         print_diagnostics(report);
 
@@ -207,10 +241,7 @@ impl Simulation {
                 format!("{explanation}  cannot save the trace in {directory}: {error}\n")
             });
         }
-        if let keys @ [_, ..] = &report.workarounds()[..] {
-            details +=
-                &format!("  avoided    known bugs in the library, with {}\n", keys.join(", "));
-        }
+        details += &format_account(&report.report.account());
 
         format!("{report}\n\n{details}  reproduce  {reproduce}")
     }
@@ -299,53 +330,12 @@ fn save_html(
     Ok(format!("  report     {}\n", shell_quote(&page.to_string_lossy())))
 }
 
-/// The parts of a scenario that had no effect in any of the seeds of a test.
-#[derive(Default)]
-struct Untested {
-    /// One message for each setting or kind of fault that the system doesn't support.
-    not_tested: BTreeSet<String>,
-    has_skipped_fault: bool,
-    /// For each supported kind of fault, whether it had an effect in any run.
-    fault_kinds: BTreeMap<String, bool>,
-}
-
-impl Untested {
-    fn add(&mut self, report: &SimulationReport) {
-        let message = |(item, reason)| format!("`{item}` was not tested, because {reason}");
-        self.not_tested.extend(report.not_tested().map(message));
-        self.has_skipped_fault |= report.counters().outside > 0;
-        for (kind, had_effect) in report.fault_kinds() {
-            *self.fault_kinds.entry(kind.to_owned()).or_default() |= had_effect;
-        }
-    }
-
-    /// Prints a warning for each untested part. Returns an error if every fault was skipped.
-    fn report(mut self, scenario: &Scenario, system: &str) -> Result<(), String> {
-        let Scenario { name: scenario, known_failures, .. } = scenario;
-        if self.has_skipped_fault && self.fault_kinds.is_empty() {
-            let skipped: Vec<String> = self.not_tested.into_iter().collect();
-            return Err(format!(
-                "{system} supports none of the faults in scenario `{scenario}`, so none was \
-                     injected:\n  {}\nChoose another scenario, or declare support for these \
-                     faults in the system's `Contract`.",
-                skipped.join("\n  ")
-            ));
-        }
-
-        for entry in known_failures.iter().filter(|entry| entry.is_broad()) {
-            self.not_tested.insert(format!(
-                "without evidence, the known failure `{}` hides other bugs",
-                entry.name
-            ));
-        }
-
-        let idle = self.fault_kinds.iter().filter(|(_, had_effect)| !**had_effect);
-        let idle = idle.map(|(kind, _)| format!("no `{kind}` fault had an effect"));
-        for message in self.not_tested.into_iter().chain(idle) {
-            eprintln!("warning: {system}, scenario `{scenario}`: {message}");
-        }
-        Ok(())
-    }
+/// Formats the lines that a command would print for `account`. A test has no `-v`, so a variable takes
+/// its place.
+fn format_account(account: &Account) -> String {
+    let is_verbose = std::env::var_os(VERBOSE_VARIABLE).is_some_and(|value| value == "1");
+    let lines = account.lines(is_verbose, "SQUALL_VERBOSE=1");
+    lines.iter().map(|(label, text)| format!("{label:>8}  {text}\n")).collect()
 }
 
 /// Prints the log records and the backtrace, if environment variables enable them. The test harness

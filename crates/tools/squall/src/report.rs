@@ -7,6 +7,7 @@ use std::sync::OnceLock;
 use squall_report::{ReportInput, SuggestedCommands};
 use squall_simulator::{LivenessNote, RunDivergence, RunReport, first_divergence};
 use squall_system::diagnostics::{LogFilter, LogRecord};
+use squall_trace::account::NoteKind;
 
 use crate::internal::logging;
 use crate::internal::planned_run::PlannedRun;
@@ -104,11 +105,12 @@ impl SimulationReport {
         self.report.untested_checks().map(|(check, _)| check)
     }
 
-    /// Returns the keys of the active workarounds for known bugs in the system's Raft library. Set
-    /// `node.workarounds` to false to test the library itself.
+    /// Returns the keys of the active workarounds for known bugs in the system's Raft library. They only
+    /// exist in the simulator, so a production system still has those bugs. Set `node.workarounds` to
+    /// false to test the library itself.
     #[must_use]
     pub fn workarounds(&self) -> Vec<&'static str> {
-        self.run.sut.active_workarounds(&self.run.plan.scenario)
+        self.report.setup.workarounds.clone()
     }
 
     /// Returns the settings and fault kinds that were skipped because the system does not support
@@ -275,15 +277,10 @@ impl fmt::Display for SimulationReport {
         write!(f, "scenario `{}`, seed {}: ", self.run.plan.scenario.name, self.seed())?;
         match &self.report.verdict {
             Verdict::Pass => {
-                let skipped: Vec<&str> = self.not_tested().map(|(item, _)| item).collect();
                 write!(f, "passed")?;
-                if !skipped.is_empty() {
-                    write!(f, " (not tested, because unsupported: {})", skipped.join(", "))?;
-                }
-                if let keys @ [_, ..] = &self.workarounds()[..] {
-                    write!(f, " (workarounds: {})", keys.join(", "))?;
-                }
-                self.liveness_notes().try_for_each(|note| write!(f, "; {note}"))
+                let notes = self.report.account().notes;
+                let mut shown = notes.iter().filter(|note| note.kind < NoteKind::Minor);
+                shown.try_for_each(|note| write!(f, "; {note}"))
             }
             Verdict::Inconclusive(reason) => write!(f, "inconclusive: {reason}"),
             Verdict::Fail(violations) => {

@@ -1,5 +1,6 @@
 //! Helpers for number formatting and line wrapping.
 
+pub use squall_trace::quantity::{format_count, format_thousands};
 use textwrap::core::Word;
 pub use textwrap::core::display_width as width;
 use textwrap::{WordSeparator, WordSplitter};
@@ -9,26 +10,6 @@ pub const COLUMNS: usize = 80;
 
 /// The column where text starts after a status label.
 pub const TEXT_COLUMN: usize = 10;
-
-/// Formats a number with thousands separators, such as `41,377`.
-#[must_use]
-pub fn format_thousands(number: u64) -> String {
-    let digits = number.to_string();
-    let mut text = String::with_capacity(digits.len() + digits.len() / 3);
-    for (position, digit) in digits.char_indices() {
-        if position > 0 && (digits.len() - position).is_multiple_of(3) {
-            text.push(',');
-        }
-        text.push(digit);
-    }
-    text
-}
-
-/// Formats a number with the singular or plural form of a noun, such as `1,200 runs`.
-#[must_use]
-pub fn format_count(number: u64, one: &str, many: &str) -> String {
-    format!("{} {}", format_thousands(number), if number == 1 { one } else { many })
-}
 
 /// Truncates `text` to `chars_max` characters, and appends `..` if anything was removed.
 #[must_use]
@@ -55,6 +36,15 @@ pub fn wrap_text(text: &str, from: usize, indent: usize) -> String {
         .word_separator(WordSeparator::Custom(split_outside_backticks));
     let wrapped = textwrap::fill(text, options);
     wrapped.strip_prefix(&first).unwrap_or(&wrapped).to_owned()
+}
+
+/// Formats `lines` for a terminal, each after its right-aligned label.
+#[must_use]
+pub fn format_labeled(lines: &[(&str, String)]) -> String {
+    let format = |(label, text): &(&str, String)| {
+        format!("{label:>8}  {}\n", wrap_text(text, TEXT_COLUMN, TEXT_COLUMN))
+    };
+    lines.iter().map(format).collect()
 }
 
 fn split_outside_backticks(line: &str) -> Box<dyn Iterator<Item = Word<'_>> + '_> {

@@ -1,67 +1,11 @@
-//! The results of the health checks in a sweep, which its records keep as counters.
-
-use std::collections::BTreeMap;
-
-use squall_trace::{HealthCheck, HealthResult};
+//! The gaps of a sweep whose runs have tested too little, although none has failed.
 
 use crate::format::format_count;
-use crate::record::{
-    KNOWN_COMPLETE_COUNTER, SUCCESSFUL_WRITES_COUNTER, WRITES_COUNTER, health_counter,
-};
+use crate::record::{KNOWN_COMPLETE_COUNTER, SUCCESSFUL_WRITES_COUNTER, WRITES_COUNTER};
 use crate::summary::{ALL_KNOWN, NO_WRITE, ScenarioSummary, SweepSummary};
-use crate::tables::counter_total;
 
 /// The number of runs that an unfinished scenario needs before a [`Gap`] counts against it.
 const MIN_RUNS: u64 = 3;
-
-/// Returns the number of runs with each result that a health check has had.
-fn results(summary: &SweepSummary, check: HealthCheck) -> BTreeMap<HealthResult, u64> {
-    let counts = HealthResult::ALL
-        .map(|result| (result, counter_total(summary, &health_counter(check, result))));
-    counts.into_iter().filter(|(_, runs)| *runs > 0).collect()
-}
-
-/// Returns a sentence for each reason why runs have left a health check untested, which weakens their
-/// pass. If `is_verbose` is set, there is one for every other result too.
-pub(crate) fn describe(summary: &SweepSummary, is_verbose: bool) -> Vec<String> {
-    describe_checks(summary, HealthCheck::ALL, is_verbose)
-}
-
-/// Returns whether some runs could not test `check`, although more of them have. The faults of any
-/// sweep cause that, for example by destroying a node.
-pub(crate) fn has_routine_gap(summary: &SweepSummary, check: HealthCheck) -> bool {
-    let results = results(summary, check);
-    let gaps = results.iter().filter(|(result, _)| result.is_gap());
-    let untested: u64 = gaps.map(|(_, runs)| runs).sum();
-    untested > 0 && results.get(&HealthResult::Met).is_some_and(|met| *met > untested)
-}
-
-/// Like [`describe`], for some of the `checks`.
-pub(crate) fn describe_checks(
-    summary: &SweepSummary,
-    checks: impl IntoIterator<Item = HealthCheck>,
-    is_verbose: bool,
-) -> Vec<String> {
-    let mut sentences = Vec::new();
-    for check in checks {
-        let results = results(summary, check).into_iter();
-        for (result, runs) in results.filter(|(result, _)| is_verbose || result.is_gap()) {
-            let runs = format_count(runs, "run", "runs");
-            let prefix = match result.reason() {
-                Some(reason) => format!("not tested in {runs} ({reason})"),
-                None if result == HealthResult::Met => format!("passed in {runs}"),
-                // A node that stays down after a crash fails the check too, so the number may exceed that
-                // of any one signature.
-                None if check == HealthCheck::Service => {
-                    format!("failed in {runs} (the stalls, plus crashes that left a node down)")
-                }
-                None => format!("failed in {runs}"),
-            };
-            sentences.push(format!("{prefix}: {}", check.subject()));
-        }
-    }
-    sentences
-}
 
 /// A reason why the runs of a scenario have tested too little, although none of them has failed.
 pub(crate) struct Gap {

@@ -5,9 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use squall_trace::account::NoteKind;
 use squall_trace::{Status, TestVerdict};
 
-use crate::caveats::{self, Caveat};
+use crate::account::list_course;
 use crate::format::{format_count, format_thousands};
 use crate::messages::{count_messages, count_runs, similar_messages};
 use crate::problems::problems;
@@ -20,9 +21,6 @@ use crate::text::{ENTRY_HINT, SYMPTOM_HINT};
 /// that of [`PAGE_FOOTER`], whose SHA-256 it has.
 const PAGE_HEADER: &str = include_str!("html/before.html");
 const PAGE_FOOTER: &str = include_str!("html/after.html");
-
-/// The number of new failures whose details are expanded initially.
-const MAX_EXPANDED: usize = 3;
 
 /// The most seeds that are listed under one message. The results have all of them.
 const MAX_LISTED_SEEDS: usize = 200;
@@ -53,27 +51,29 @@ pub fn render_html(summary: &SweepSummary) -> String {
     page + "</main>\n" + PAGE_FOOTER
 }
 
-/// Renders the sweep's caveats in full. The exemptions and the health checks are always in view, and
-/// the general notes after them are folded.
+/// Renders the course of the sweep and its whole account. The less important notes are folded.
 fn notes(summary: &SweepSummary) -> String {
-    let list = |caveats: &[Caveat]| {
-        let items = caveats.iter().map(|caveat| format!("<li>{}\n", escape(&caveat.full())));
-        if caveats.is_empty() {
-            String::new()
-        } else {
-            format!("<ul>{}</ul>", String::from_iter(items))
-        }
-    };
+    let account = &summary.account;
+    let important = account.notes.partition_point(|note| note.kind < NoteKind::Minor);
+    let (leading, minor) = account.notes.split_at(important);
 
-    let all = caveats::with_exemptions(summary, true);
-    let (leading, general) = all.split_at(all.len() - caveats::of_sweep(summary, true).len());
-    let mut html = list(leading);
-    if !general.is_empty() {
-        let count = format_count(general.len() as u64, "note", "notes");
-        let title = format!("{count} on the limits of this sweep");
-        html += &format!("<details><summary>{title}</summary>{}</details>", list(general));
+    let mut items = Vec::from_iter(list_course(summary));
+    items.extend(leading.iter().map(ToString::to_string));
+    if !account.held.is_empty() {
+        items.push(format!("held: {}", account.held.join(", ")));
     }
-    section("Notes", "", &html)
+
+    let mut html = list(&items);
+    if !minor.is_empty() {
+        let title = format_count(minor.len() as u64, "minor note", "minor notes");
+        html += &format!("<details><summary>{title}</summary>{}</details>", list(minor));
+    }
+    section("What was checked", "", &html)
+}
+
+fn list(items: &[impl ToString]) -> String {
+    let items = items.iter().map(|item| format!("<li>{}\n", format_prose(&item.to_string())));
+    format!("<ul>{}</ul>", String::from_iter(items))
 }
 
 /// Renders the problems other than failed runs, which have a section of their own.
@@ -81,7 +81,7 @@ fn other_problems(summary: &SweepSummary) -> String {
     let others = problems(summary).into_iter().filter(|problem| !problem.is_failure);
     let paragraphs = others.map(|problem| {
         let title = escape(&problem.title);
-        let message = escape(&problem.message);
+        let message = format_prose(&problem.message);
         let lines = problem.lines.iter().map(|line| format!("<pre>{}</pre>\n", escape(line)));
         format!("<p><strong>{title}:</strong> {message}</p>\n{}", lines.collect::<String>())
     });
@@ -117,21 +117,9 @@ fn header(summary: &SweepSummary, word: &str) -> String {
         new => format_count(new, "new signature", "new signatures"),
     };
 
-    let totals = [
-        ("pass", "passed", summary.pass),
-        ("fail", "failed", summary.fail),
-        ("known", "with known failures", summary.known),
-        ("known", "with expected failures", summary.expected),
-        ("open", "with a setup error", summary.invalid()),
-        ("open", "inconclusive", summary.inconclusive),
-        ("none", "not run", summary.planned.saturating_sub(summary.run)),
-    ];
-    let totals = totals.iter().filter(|(class, _, runs)| *runs > 0 || *class == "pass");
-    let totals = totals.map(|(class, label, runs)| {
-        format!(
-            "<li><b>{}</b><span><i class=\"{class}\"></i>{label}</span>",
-            format_thousands(*runs)
-        )
+    let totals = tables::totals(summary).into_iter().map(|(runs, result, class)| {
+        let runs = format_thousands(runs);
+        format!("<li><b>{runs}</b><span><i class=\"{class}\"></i>{result}</span>")
     });
 
     format!(
@@ -146,13 +134,14 @@ fn header(summary: &SweepSummary, word: &str) -> String {
 /// Renders a section with the signatures whose status `is_listed`.
 fn failures(summary: &SweepSummary, heading: &str, is_listed: fn(&Status) -> bool) -> String {
     let groups = summary.signatures.iter().filter(|group| is_listed(&group.status));
-    let cards = groups.enumerate().map(|(position, group)| {
+    let cards = groups.map(|group| {
         let class = match (&group.status, &group.after) {
             (Status::New, None) => "new",
             (Status::New, Some(_)) => "new nested",
             _ => "known",
         };
-        let open = if class == "new" && position < MAX_EXPANDED { " open" } else { "" };
+        // An open card fills the screen, and would push the other signatures out of view.
+        let open = if class == "new" && summary.failures().count() == 1 { " open" } else { "" };
         let link = group.report.as_ref().map_or(String::new(), |page| {
             format!(" <a href=\"{}\">Open the report</a>", escape(page))
         });
@@ -175,7 +164,7 @@ fn failures(summary: &SweepSummary, heading: &str, is_listed: fn(&Status) -> boo
             escape(group.status.known_as().unwrap_or(&scenarios.join(", "))),
             format_count(group.seeds, "run", "runs"),
             format_percent((group.seeds, summary.run)),
-            escape(&group.message),
+            format_prose(&group.message),
             group.earliest.seed,
             escape(&group.earliest.scenario),
             commands.collect::<String>(),
@@ -210,7 +199,7 @@ fn all_runs(group: &FailureGroup) -> String {
         html += &format!(
             "<details class=\"runs\"><summary><b>{}</b> {}</summary><dl>{}</dl></details>\n",
             format_count(count_runs(&similar), "run", "runs"),
-            escape(&similar[0].message),
+            format_prose(&similar[0].message),
             similar.iter().copied().map(seeds_with_message).collect::<String>(),
         );
     }
@@ -401,6 +390,19 @@ fn bar(parts: impl IntoIterator<Item = (&'static str, u64)>, whole: u64) -> Stri
 fn percent(part: u64, whole: u64) -> String {
     let tenths = (ratio_as_ppm((part, whole)) / 1_000).max(if part > 0 { 10 } else { 0 });
     format!("{}.{}%", tenths / 10, tenths % 10)
+}
+
+/// Escapes a sentence, and formats its parts in backticks as code.
+fn format_prose(text: &str) -> String {
+    let mut html = String::new();
+    let mut rest = text;
+    while let Some((before, after)) = rest.split_once('`')
+        && let Some((code, after)) = after.split_once('`')
+    {
+        html += &format!("{}<code>{}</code>", escape(before), escape(code));
+        rest = after;
+    }
+    html + &escape(rest)
 }
 
 /// Escapes text for use in HTML content or a quoted attribute.

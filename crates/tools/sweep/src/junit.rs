@@ -92,7 +92,7 @@ fn scenario_suite(
     suite.add_property(Property::new("seeds", seeds));
     suite.add_property(Property::new("runs", scenario.run.to_string()));
     suite.add_property(Property::new("digest", &*scenario.digest));
-    for (why, row) in &scenario.not_tested {
+    for (why, row) in &scenario.tested.not_tested {
         let what: Vec<&str> = row.keys().map(String::as_str).collect();
         suite.add_property(Property::new("not_tested", format!("{why}: {}", what.join(", "))));
     }
@@ -169,8 +169,9 @@ fn check_names<'a>(
     failures: &[&'a FailureGroup],
 ) -> Vec<&'a str> {
     // Only scenarios with `[[assert]]` entries have the assertion check.
-    let applies =
-        |name: &&str| *name != CheckId::Assertion.name() || scenario.checks.contains_key(*name);
+    let applies = |name: &&str| {
+        *name != CheckId::Assertion.name() || scenario.tested.checks.contains_key(*name)
+    };
     let mut names: Vec<&str> =
         checks.iter().copied().filter(|name| *name != DETERMINISM).filter(applies).collect();
 
@@ -203,10 +204,6 @@ const DETERMINISM: &str = CheckId::Determinism.name();
 /// whether they have tested enough.
 fn sweep_suite(summary: &SweepSummary) -> TestSuite {
     let mut suite = TestSuite::new("sweep");
-    for line in crate::health::describe(summary, true) {
-        suite.add_property(Property::new("health", line));
-    }
-
     for gap in crate::health::gaps(summary) {
         let message = format!("{} in {}: {}", gap.title, gap.scenario, gap.message);
         let name = format!("{} in {}", gap.signature, gap.scenario);
@@ -222,7 +219,7 @@ fn sweep_suite(summary: &SweepSummary) -> TestSuite {
     }
     suite.add_test_case(test_case("complete", "sweep", "incomplete", &missing));
 
-    if let Some(reason) = crate::caveats::early_stop(summary) {
+    if let Some(reason) = crate::account::early_stop(summary) {
         suite.add_property(Property::new("stopped", reason));
     }
     for entry in &summary.known_failures {
@@ -231,8 +228,8 @@ fn sweep_suite(summary: &SweepSummary) -> TestSuite {
     for sentence in &summary.relaxed {
         suite.add_property(Property::new("relaxed", &**sentence));
     }
-    for note in crate::caveats::describe_notes(summary) {
-        suite.add_property(Property::new("note", note));
+    for note in &summary.account.notes {
+        suite.add_property(Property::new("note", note.to_string()));
     }
     for note in &summary.trial_notes {
         suite.add_property(Property::new("trial", &**note));

@@ -28,7 +28,7 @@
 //! Only [`workers`] uses processes, threads, files or the clock. This crate doesn't simulate
 //! anything itself; the worker processes do.
 
-pub mod caveats;
+mod account;
 pub mod environment;
 mod failure_limit;
 pub mod format;
@@ -41,7 +41,6 @@ pub mod manifest;
 pub mod markdown;
 pub mod merge;
 mod messages;
-mod notes;
 mod problems;
 pub mod record;
 pub mod record_set;
@@ -65,7 +64,6 @@ pub use manifest::{
 pub use manifest::{Seeds, VerifyPolicy};
 pub use markdown::render_markdown;
 pub use merge::{EarlyEnd, MergeScope, merge_records};
-pub use notes::{Note, NoteTotals};
 pub use record::{ChunkFooter, ChunkRecord, CounterDistribution, CoverageTotals, RunTotals};
 pub use record_set::{RecordSet, RejectedRecord};
 pub use recovery::RecoveryStats;

@@ -101,7 +101,8 @@ pub struct ManifestScenario {
     /// The remarks of a server's trial, for example on system calls that Squall doesn't simulate.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub trial_notes: BTreeSet<String>,
-    /// A sentence about everything that a server's description leaves unchecked.
+    /// A sentence about everything that a server's description leaves unchecked. Only the manifests of
+    /// version 0.1 have one, because the runs now report that.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub relaxed: Option<String>,
     /// The package, the name and the ID of each function whose coverage is measured.

@@ -1,7 +1,9 @@
-//! Renders a sweep summary as Markdown for a CI job summary: the verdict, its reasons and caveats,
+//! Renders a sweep summary as Markdown for a CI job summary: the verdict, its reasons and notes,
 //! and the commands to run next. Statistics are left to the HTML and JSON reports.
 
-use crate::caveats;
+use squall_trace::account::NoteKind;
+
+use crate::account::list_course;
 use crate::html::escape;
 use crate::problems::{Problem, problems};
 use crate::summary::SweepSummary;
@@ -31,8 +33,9 @@ pub fn render_markdown(summary: &SweepSummary) -> String {
     }
 
     text.push('\n');
-    for caveat in caveats::with_exemptions(summary, false) {
-        text += &format!("* {}\n", escape(&caveat.full()));
+    let notes = summary.account.notes.iter().filter(|note| note.kind != NoteKind::Unused);
+    for item in list_course(summary).chain(notes.map(ToString::to_string)) {
+        text += &format!("* {}\n", escape(&item));
     }
     text
 }

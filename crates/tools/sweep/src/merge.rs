@@ -6,9 +6,10 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use squall_scenario::{Evidence, Requirement, Scenario};
+use squall_trace::account::Account;
 use squall_trace::{CoveragePoint, Histogram, Question, Signature, Status, Tally, TestVerdict};
 
-use crate::caveats;
+use crate::account;
 use crate::format::format_count;
 use crate::manifest::{ManifestScenario, SweepManifest};
 use crate::record::{ChunkFooter, ChunkRecord, add_digests};
@@ -78,6 +79,10 @@ pub fn merge_records(
     }
 
     summary.verdict = summary.conclude();
+    summary.account = summary.compute_account();
+
+    let limits = summary.scenarios.iter().flat_map(|scenario| &scenario.tested.limits);
+    summary.relaxed.extend(limits.map(ToString::to_string));
     summary
 }
 
@@ -203,6 +208,7 @@ fn summarize(
         inconclusive_groups: group_inconclusive(manifest, &records),
         setup_errors: group_setup_errors(manifest, &records, has_trace),
         nondeterminism: nondeterminism(set, requested, &records),
+        account: Account::default(),
         situations_not_tested: Vec::new(),
         functions: crate::functions::summarize(manifest, &reached),
         trial_notes: manifest.scenarios.iter().flat_map(|one| one.trial_notes.clone()).collect(),
@@ -211,7 +217,7 @@ fn summarize(
         scenarios,
     };
     if manifest.tests_server() {
-        summary.situations_not_tested = caveats::situations_not_tested(&summary);
+        summary.situations_not_tested = account::situations_not_tested(&summary);
     }
     summary
 }
@@ -287,10 +293,7 @@ fn summarize_scenario(planned: &ManifestScenario, totals: &ScenarioTotals) -> Sc
         unreached: unmet.iter().filter_map(coverage_name).collect(),
         unreachable: unreachable_coverage(&scenario, footer),
         coverage: footer.coverage.clone(),
-        checks: footer.checks.clone(),
-        untested_checks: footer.untested_checks.clone(),
-        not_tested: footer.not_tested.clone(),
-        faults: footer.faults.clone(),
+        tested: footer.tested.clone(),
         recovery: RecoveryStats::from_histogram(&recoveries),
         slowest: footer.slowest,
         bounded: scenario.recovery.max.is_some(),
@@ -309,7 +312,7 @@ fn evidence(ScenarioTotals { sum, signatures, .. }: &ScenarioTotals) -> Evidence
     for point in sum.footer.coverage.keys().filter_map(|name| CoveragePoint::from_name(name)) {
         evidence.add_coverage(point);
     }
-    for (check, runs) in &sum.footer.checks {
+    for (check, runs) in &sum.footer.tested.checks {
         evidence.add_check(check, *runs > 0);
     }
     evidence

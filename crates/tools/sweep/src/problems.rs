@@ -30,8 +30,8 @@ pub(crate) struct Problem {
     pub(crate) message_count: Option<String>,
     /// Lines that must not be wrapped: evidence, followed by the command to run next.
     pub(crate) lines: Vec<String>,
-    /// For a signature, the one of the `lines` that reruns a seed with it.
-    rerun: String,
+    /// For a signature, the `lines` that remain when it is [shortened](Self::shorten).
+    essentials: Vec<String>,
     /// Whether the problem is a new signature.
     pub(crate) is_failure: bool,
     /// Whether the signature has only occurred after another one, under which it is listed.
@@ -52,12 +52,11 @@ impl Problem {
         std::iter::once(&self.message).chain(&self.other_messages)
     }
 
-    /// Drops all of a signature's details except its message, its first command and the one that reruns
-    /// its seed.
+    /// Drops all of a signature's commands except the two that explain and reproduce it. The first of
+    /// them prints the others.
     pub(crate) fn shorten(&mut self) {
         if self.is_failure {
-            let rerun = self.lines.drain(1..).find(|line| *line == self.rerun);
-            self.lines.extend(rerun);
+            self.lines.clone_from(&self.essentials);
         }
     }
 
@@ -140,6 +139,10 @@ fn failure(summary: &SweepSummary, group: &FailureGroup) -> Problem {
     let order = group.after.as_ref().map_or(String::new(), |head| format!(", only after {head}"));
 
     let mut lines = group.commands(&summary.program);
+    let mut essentials = vec![lines[0].clone(), group.reproduce.clone()];
+    essentials.dedup();
+    essentials.extend_from_slice(&group.replacements);
+
     lines.extend(group.explain.clone());
     lines.extend_from_slice(&group.longer_deadline);
     lines.extend(crate::format_remarks(&group.remarks, 6));
@@ -152,7 +155,7 @@ fn failure(summary: &SweepSummary, group: &FailureGroup) -> Problem {
         other_messages: other_messages(group),
         message_count: (group.seeds > 1).then(|| count_messages(&[group])),
         lines,
-        rerun: group.reproduce.clone(),
+        essentials,
         is_failure: true,
         is_nested: group.after.is_some(),
     }

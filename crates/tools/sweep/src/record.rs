@@ -15,9 +15,11 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use squall_system::Digest;
-use squall_trace::{Assessment, HealthCheck, HealthResult, Histogram, TestVerdict};
+use squall_trace::account::{
+    CheckTotals, ObservationTotals, ScenarioTotals, add_counts, merge_maps,
+};
+use squall_trace::{HealthCheck, HealthResult, Histogram, TestVerdict};
 
-use crate::notes::{Note, NoteTotals};
 use crate::recovery::{AvailabilityStats, SlowestRun};
 use crate::run_record::{RESULT_FORMAT_VERSION, RunRecord, json};
 
@@ -97,19 +99,9 @@ pub struct ChunkFooter {
     /// The IDs of the functions of a server that were reached.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub functions: BTreeSet<u64>,
-    /// The number of runs that tested each check.
-    pub checks: BTreeMap<String, u64>,
-    /// The number of runs that didn't test a check, keyed by the check and then by the reason.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub untested_checks: BTreeMap<String, BTreeMap<String, u64>>,
-    /// The number of runs that skipped an unsupported fault or operation, keyed by the reason and
-    /// then by the name of the fault or operation.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub not_tested: BTreeMap<String, BTreeMap<String, u64>>,
-    /// The number of runs in which each kind of fault had an effect. Only includes kinds that were
-    /// planned and that the system supports.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub faults: BTreeMap<String, u64>,
+    /// The checks and faults that the runs have tested.
+    #[serde(flatten)]
+    pub tested: CheckTotals,
     /// For each kind of Raft event, the number of runs in which the system didn't emit that kind
     /// and hadn't declared support for it.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
@@ -122,9 +114,9 @@ pub struct ChunkFooter {
     /// suspended.
     #[serde(default, skip_serializing_if = "AvailabilityStats::is_empty")]
     pub availability: AvailabilityStats,
-    /// The notes of the runs, by topic.
+    /// The observations of the runs, by topic.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub notes: BTreeMap<String, NoteTotals>,
+    pub notes: BTreeMap<String, ObservationTotals>,
     /// A checksum of the whole record, as 16 hex digits. Only set in the serialized form.
     check: String,
 }
@@ -199,7 +191,7 @@ impl ChunkRecord {
             differed: count(TestVerdict::Nondeterministic),
             repeated: u64::from(run.repeated),
             digest: format_digest(digest.add_u64(run.hash.unwrap_or_default()).finish()),
-            faults: run.faults.into_iter().map(|(kind, effect)| (kind, effect.into())).collect(),
+            tested: run.totals.tested,
             unreported: run.unreported.into_iter().map(|kind| (kind.to_owned(), 1)).collect(),
             recoveries: run.recoveries.buckets().collect(),
             slowest: run.recoveries.max().map(this_run),
@@ -207,29 +199,20 @@ impl ChunkRecord {
                 longest_read_outage: run.longest_read_outage.map(this_run),
                 longest_write_outage: run.longest_write_outage.map(this_run),
             },
-            notes: NoteTotals::of_run(run.seed, run.notes),
+            notes: run.totals.observations,
             ..ChunkFooter::default()
         };
 
-        for Assessment { check, result, .. } in run.health {
+        for (check, result) in run.totals.health.into_keys() {
             let name = health_counter(check, result);
+            footer.counters.insert(name, CounterDistribution::from_value(1));
+        }
+        for exemption in run.totals.exemptions.into_keys() {
+            let name = exemption.counter().to_owned();
             footer.counters.insert(name, CounterDistribution::from_value(1));
         }
         for (name, value) in run.counters {
             footer.counters.insert(name.to_owned(), CounterDistribution::from_value(value));
-        }
-        for (check, tested) in run.tested {
-            footer.checks.insert(check.to_owned(), u64::from(tested));
-        }
-        for (check, reason) in run.untested_checks {
-            footer
-                .untested_checks
-                .entry(check.to_owned())
-                .or_default()
-                .insert(reason.to_owned(), 1);
-        }
-        for (what, reason) in run.not_tested {
-            footer.not_tested.entry(reason.to_owned()).or_default().insert(what.to_string(), 1);
         }
 
         for (name, hits) in run.coverage {
@@ -288,17 +271,13 @@ impl ChunkRecord {
         merge_maps(&mut sum.counters, &footer.counters, CounterDistribution::add);
         merge_maps(&mut sum.coverage, &footer.coverage, CoverageTotals::add);
         sum.functions.extend(footer.functions);
-        add_counts(&mut sum.checks, &footer.checks);
-        add_counts(&mut sum.faults, &footer.faults);
+        sum.tested.add(&footer.tested);
         add_counts(&mut sum.unreported, &footer.unreported);
-
-        merge_maps(&mut sum.untested_checks, &footer.untested_checks, add_counts);
-        merge_maps(&mut sum.not_tested, &footer.not_tested, add_counts);
 
         sum.slowest = SlowestRun::slower(sum.slowest, footer.slowest);
         add_counts(&mut sum.recoveries, &footer.recoveries);
         sum.availability.add(&footer.availability);
-        merge_maps(&mut sum.notes, &footer.notes, NoteTotals::add);
+        merge_maps(&mut sum.notes, &footer.notes, ObservationTotals::add);
 
         self.runs.extend(part.runs);
     }
@@ -328,25 +307,6 @@ pub(crate) fn health_counter(check: HealthCheck, result: HealthResult) -> String
     format!("health/{}/{}", check.name(), result.name())
 }
 
-/// Merges `more` into `sum`, combining the values of shared keys with `add`.
-pub(crate) fn merge_maps<K: Clone + Ord, V: Clone>(
-    sum: &mut BTreeMap<K, V>,
-    more: &BTreeMap<K, V>,
-    add: impl Fn(&mut V, &V),
-) {
-    for (name, value) in more {
-        match sum.get_mut(name) {
-            Some(sum) => add(sum, value),
-            None => drop(sum.insert(name.clone(), value.clone())),
-        }
-    }
-}
-
-/// Adds the counts in `more` to those in `sum`.
-pub(crate) fn add_counts<K: Clone + Ord>(sum: &mut BTreeMap<K, u64>, more: &BTreeMap<K, u64>) {
-    merge_maps(sum, more, |sum, more| *sum += more);
-}
-
 /// Formats a digest as 16 hex digits.
 pub(crate) fn format_digest(value: u64) -> String {
     format!("{value:016x}")
@@ -367,25 +327,14 @@ pub struct RunTotals {
     pub hash: Option<u64>,
     /// Whether the run was repeated in a fresh process.
     pub repeated: bool,
-    /// The result of each health check.
-    pub health: Vec<Assessment>,
-    /// The observations that weaken the run's result.
-    pub notes: Vec<Note>,
+    /// The facts for the account of the sweep.
+    pub totals: ScenarioTotals,
     /// The run's counters, such as elections or crashes, by name.
     pub counters: Vec<(&'static str, u64)>,
     /// The number of times that the run reached each coverage point.
     pub coverage: Vec<(String, u64)>,
     /// The IDs of the functions of a server that the run reached.
     pub functions: BTreeSet<u64>,
-    /// The name of each check, and whether the run tested it.
-    pub tested: Vec<(&'static str, bool)>,
-    /// The checks that the run has not tested, each with the reason.
-    pub untested_checks: Vec<(&'static str, &'static str)>,
-    /// The unsupported faults and operations that were skipped, each with the reason.
-    pub not_tested: Vec<(std::borrow::Cow<'static, str>, &'static str)>,
-    /// Whether each kind of fault had an effect in this run. Only includes kinds that were planned
-    /// and that the system supports.
-    pub faults: BTreeMap<String, bool>,
     /// The kinds of Raft event that the system didn't emit and hadn't declared support for.
     pub unreported: Vec<&'static str>,
     /// How long the cluster took to recover after each disruption in this run.

@@ -10,7 +10,7 @@ use schemars::generate::SchemaSettings;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use squall_trace::{
-    Circumstance, Question, Signature, Status, Tally, TestVerdict, Verdict, Violation,
+    CheckId, Circumstance, Question, Signature, Status, Tally, TestVerdict, Verdict, Violation,
 };
 
 /// The format version of run records, and of a sweep's manifest, chunks and summary. A manifest with a
@@ -208,7 +208,8 @@ impl From<&Violation> for ViolationRecord {
             subject: violation.subject().to_string(),
             message: violation.message.clone(),
             remarks: violation.remarks.clone(),
-            deadline: violation.deadline,
+            // Replicas that differ are also reported at the deadline, but waiting would not cure them.
+            deadline: violation.deadline.filter(|_| !violation.is_from(CheckId::Convergence)),
             t: (violation.at > 0).then_some(violation.at),
             event: violation.happened.map(|moment| moment.seq),
             ops: violation.ops.iter().map(ToString::to_string).collect(),

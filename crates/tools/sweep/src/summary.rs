@@ -6,11 +6,10 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 use squall_scenario::RecoveryBounds;
+use squall_trace::account::{Account, CheckTotals, ObservationTotals};
 use squall_trace::{Circumstance, Histogram, Signature, Status, TestVerdict};
 
-use crate::format::format_count;
 use crate::manifest::Seeds;
-use crate::notes::NoteTotals;
 use crate::record::{CounterDistribution, CoverageTotals};
 use crate::recovery::{AvailabilityStats, RecoveryStats, SlowestRun};
 use crate::run_record::{Divergence, RunId, schema_for};
@@ -119,6 +118,9 @@ pub struct SweepSummary {
     pub setup_errors: Vec<SetupErrorGroup>,
     /// The runs and chunks that produced different results when repeated.
     pub nondeterminism: Vec<NondeterministicRun>,
+    /// What the sweep has checked, excused, relaxed and left out.
+    #[serde(default)]
+    pub account: Account,
     /// The situations of production that no run of a server was in. Each names the keys of the
     /// description that it needs, if there are any.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
@@ -126,7 +128,7 @@ pub struct SweepSummary {
     /// The remarks of a server's trial, for example on system calls that Squall doesn't simulate.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub trial_notes: BTreeSet<String>,
-    /// For each server, a sentence about everything that its description leaves unchecked.
+    /// The sentences about everything that the scenarios and a server's description leave unchecked.
     #[serde(default, skip_serializing_if = "BTreeSet::is_empty")]
     pub relaxed: BTreeSet<String>,
     /// The functions of each of a server's packages, if `node.function-coverage` is set.
@@ -339,19 +341,9 @@ pub struct ScenarioSummary {
     pub unreachable: BTreeMap<String, String>,
     /// Totals for each coverage point that was reached.
     pub coverage: BTreeMap<String, CoverageTotals>,
-    /// The number of runs that tested each check.
-    pub checks: BTreeMap<String, u64>,
-    /// The number of runs that didn't test a check, keyed by the check and then by the reason.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub untested_checks: BTreeMap<String, BTreeMap<String, u64>>,
-    /// The number of runs that skipped an unsupported fault or operation, keyed by the reason and
-    /// then by the name of the fault or operation.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub not_tested: BTreeMap<String, BTreeMap<String, u64>>,
-    /// The number of runs in which each kind of fault had an effect. Only includes kinds that were
-    /// planned and that the system supports.
-    #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub faults: BTreeMap<String, u64>,
+    /// The checks and faults that the runs have tested.
+    #[serde(flatten)]
+    pub tested: CheckTotals,
     /// Recovery time statistics, or `None` if there were no recoveries.
     pub recovery: Option<RecoveryStats>,
     /// The run with the longest recovery.
@@ -360,9 +352,9 @@ pub struct ScenarioSummary {
     /// The longest client-visible outages, and the reasons why the liveness check was sometimes
     /// suspended.
     pub availability: AvailabilityStats,
-    /// The notes of the runs, such as those on long outages, by topic.
+    /// The observations of the runs, such as long outages, by topic.
     #[serde(default, skip_serializing_if = "BTreeMap::is_empty")]
-    pub notes: BTreeMap<String, NoteTotals>,
+    pub notes: BTreeMap<String, ObservationTotals>,
     /// Whether the scenario sets `expect.recovery.max`.
     pub bounded: bool,
     /// Whether that bound could not be checked, because no run timed all of its recoveries.
@@ -371,29 +363,11 @@ pub struct ScenarioSummary {
 }
 
 impl ScenarioSummary {
-    /// Returns a message if the scenario injects a bug, but none of its runs failed.
-    #[must_use]
-    pub fn undetected_bug_message(&self) -> Option<String> {
-        let bug = self.injected_bug.as_ref()?;
-        let is_detected = self.fail + self.expected + self.known > 0;
-        if self.run == 0 || is_detected {
-            return None;
-        }
-
-        let runs = format_count(self.run, "run", "runs");
-        Some(format!("the injected bug `{bug}` was not detected in {runs} of {}", self.name))
-    }
-
     /// Returns `true` if the scenario has faults, but the system supports none of them.
     #[must_use]
     pub fn supports_no_fault(&self) -> bool {
         let sum = |counter| self.counters.get(counter).map_or(0, |counter| counter.sum);
-        self.faults.is_empty() && sum("faults-unsupported") > 0
-    }
-
-    /// Returns the planned fault kinds that had no effect in any run.
-    pub fn ineffective_faults(&self) -> impl Iterator<Item = &str> {
-        self.faults.iter().filter(|(_, runs)| **runs == 0).map(|(kind, _)| kind.as_str())
+        self.tested.faults.is_empty() && sum("faults-unsupported") > 0
     }
 
     /// Returns a message that lists the planned fault kinds that had no effect in any run, or
@@ -404,7 +378,8 @@ impl ScenarioSummary {
             return Some(format!("the system supports none of the faults in {}", self.name));
         }
 
-        let kinds: Vec<&str> = self.ineffective_faults().collect();
+        let idle = self.tested.faults.iter().filter(|(_, runs)| **runs == 0);
+        let kinds: Vec<&str> = idle.map(|(kind, _)| kind.as_str()).collect();
         if kinds.is_empty() {
             return None;
         }
@@ -419,7 +394,7 @@ impl ScenarioSummary {
     /// did, or if there were no runs.
     #[must_use]
     pub fn untested_check_message(&self, check: &str) -> Option<String> {
-        if self.checks.get(check) != Some(&0) || self.run == 0 {
+        if self.tested.checks.get(check) != Some(&0) || self.run == 0 {
             return None;
         }
         Some(format!(

@@ -33,16 +33,29 @@ pub struct CoverageRow {
     pub needs: Option<String>,
 }
 
-/// Returns the checks that no run of any scenario has tested.
-#[must_use]
-pub fn untested_checks(summary: &SweepSummary) -> Vec<&str> {
-    let scenarios = || summary.scenarios.iter().filter(|scenario| scenario.run > 0);
-    let checks: BTreeSet<&str> =
-        scenarios().flat_map(|scenario| scenario.checks.keys()).map(String::as_str).collect();
-    let idle = checks.into_iter().filter(|check| {
-        scenarios().all(|scenario| scenario.checks.get(*check).is_none_or(|runs| *runs == 0))
-    });
-    idle.collect()
+/// Returns the number of runs with each result, the result, and the class of its color on the page.
+/// The failed and the passed runs come first, even if there are none.
+pub(crate) fn totals(summary: &SweepSummary) -> Vec<(u64, &'static str, &'static str)> {
+    // If no seed has failed, any new violations are those of an abandoned one.
+    let abandoned = summary.abandoned.len() as u64;
+    let has_violations = summary.fail == 0 && summary.failures().next().is_some();
+    let others = [
+        (summary.expected, "with expected failures", "known"),
+        (summary.known, "with known failures", "known"),
+        (summary.invalid(), "with a setup error", "open"),
+        (summary.inconclusive, "inconclusive", "open"),
+        (summary.differed, "nondeterministic", "fail"),
+        (
+            abandoned,
+            if has_violations { "abandoned (with violations)" } else { "abandoned" },
+            "none",
+        ),
+        (summary.planned.saturating_sub(summary.run + abandoned), "not run", "none"),
+    ];
+
+    let mut totals = vec![(summary.fail, "failed", "fail"), (summary.pass, "passed", "pass")];
+    totals.extend(others.into_iter().filter(|(runs, ..)| *runs > 0));
+    totals
 }
 
 /// Returns a row for every coverage point. Required points come before optional ones. Among

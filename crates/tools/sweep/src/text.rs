@@ -1,19 +1,15 @@
 //! Renders a sweep summary as terminal text, ending with its verdict.
 
-use crate::caveats::{self, Caveat, render_caveats, render_exemptions};
 use squall_system::Nanos;
 use squall_trace::text::shell_quote;
-use squall_trace::{HealthCheck, Signature, TestVerdict};
+use squall_trace::{Signature, TestVerdict};
 
-use crate::format::{TEXT_COLUMN, format_thousands, wrap_text};
-use crate::health;
+use crate::account::describe_course;
+use crate::format::{format_labeled, format_thousands, wrap_text};
 use crate::manifest::SweepManifest;
 use crate::problems::problems;
 use crate::summary::SweepSummary;
 use crate::tables::{self, CoverageRow};
-
-/// The number of problems that have all their details without `--verbose`.
-const MAX_DETAILED: usize = 3;
 
 /// The sentence that introduces the entries for the list of known failures.
 pub(crate) const ENTRY_HINT: &str =
@@ -87,87 +83,31 @@ pub fn advise_longer_deadline(reproduce: &str, deadline: Nanos) -> [String; 3] {
 pub fn render_summary(summary: &SweepSummary, label: &str, is_verbose: bool) -> String {
     let mut text = format_problems(summary, is_verbose);
     if is_verbose {
-        for (name, value) in tables::statistics(summary) {
-            text += &format!("{name:>8}  {}\n", wrap_text(&value, TEXT_COLUMN, TEXT_COLUMN));
-        }
+        text += &format_labeled(&tables::statistics(summary));
         text += &format_coverage(summary);
         text.push('\n');
     }
 
     let has_failed = matches!(summary.verdict, TestVerdict::Fail | TestVerdict::Nondeterministic);
     if let Some(extent) = tables::extent(summary).filter(|_| is_verbose || !has_failed) {
-        text += &format!("     ran  {}\n", wrap_text(&extent, TEXT_COLUMN, TEXT_COLUMN));
+        text += &format_labeled(&[("ran", extent)]);
     }
-    if let Some(results) = caveats::basic_tests(summary) {
-        text += &format!("   basic  {}\n", wrap_text(&results, TEXT_COLUMN, TEXT_COLUMN));
+    for line in describe_course(summary) {
+        text += &match line {
+            // A command must stay on one line, so that it can be copied.
+            ("", command) => format!("          {command}\n"),
+            line => format_labeled(&[line]),
+        };
     }
-    for command in caveats::basic_test_commands(summary) {
-        text += &format!("          {command}\n");
-    }
-    if let Some(reason) = caveats::early_stop(summary) {
-        text += &format!(" stopped  {}\n", wrap_text(&reason, TEXT_COLUMN, TEXT_COLUMN));
-    }
-    for (label, command) in caveats::known_failures_of_sweep(summary) {
-        text += &format!("   known  {}\n", wrap_text(&label, TEXT_COLUMN, TEXT_COLUMN));
-        text.extend(command.map(|command| format!("          {command}\n")));
-    }
-    text += &render_exemptions(&caveats::exemptions_of_sweep(summary));
-    text.extend(summary.relaxed.iter().map(|sentence| caveats::render_relaxations(sentence)));
-    text += &format_notes(summary, is_verbose, has_failed);
-    text + &format!("{label}  {}\n", wrap_text(&format_totals(summary), TEXT_COLUMN, TEXT_COLUMN))
+    text += &format_labeled(&summary.account.lines(is_verbose, "-v"));
+    text + &format_labeled(&[(label, format_totals(summary))])
 }
 
-/// Formats the notes about gaps in the testing. Unless `is_verbose` is set, those that nearly every
-/// sweep has are only named, together. After a failure, the others are limited to a few lines too,
-/// because they would bury the problems.
-fn format_notes(summary: &SweepSummary, is_verbose: bool, has_failed: bool) -> String {
-    let mut notes = caveats::of_sweep(summary, is_verbose);
-    if is_verbose {
-        let health = caveats::render_health(&health::describe(summary, true), true);
-        return health + &render_caveats(&notes, true);
-    }
-
-    let is_routine = |check: &HealthCheck| health::has_routine_gap(summary, *check);
-    let (routine, others): (Vec<_>, Vec<_>) = HealthCheck::ALL.into_iter().partition(is_routine);
-    let mut names =
-        Vec::from_iter(routine.iter().map(|check| format!("{} untested", check.name())));
-    if let Some(outages) = caveats::routine_outages(summary) {
-        notes.retain(|note| *note != outages);
-        names.push("long outages".to_owned());
-    }
-
-    let mut text = caveats::render_health(&health::describe_checks(summary, others, false), false);
-    let notes = Vec::from_iter(notes.iter().map(|note| Caveat::sentence(note.brief())));
-    text += &render_caveats(&notes, !has_failed);
-    if !names.is_empty() {
-        let line = format!("in some runs: {} (see -v)", names.join(", "));
-        text += &render_caveats(&[Caveat::sentence(line)], true);
-    }
-    text
-}
-
-/// Formats the number of runs with each result, starting with those that failed.
+/// Formats the number of runs with each result.
 pub(crate) fn format_totals(summary: &SweepSummary) -> String {
-    let failed = format_thousands(summary.fail);
-    let mut text = format!("{failed} failed, {} passed", format_thousands(summary.pass));
-
-    // If no seed has failed, any new violations are those of an abandoned one.
-    let abandoned = summary.abandoned.len() as u64;
-    let has_violations = summary.fail == 0 && summary.failures().next().is_some();
-    for (runs, result) in [
-        (summary.expected, "with expected failures"),
-        (summary.known, "with known failures"),
-        (summary.invalid(), "with a setup error"),
-        (summary.inconclusive, "inconclusive"),
-        (summary.differed, "nondeterministic"),
-        (abandoned, if has_violations { "abandoned (with violations)" } else { "abandoned" }),
-        (summary.planned.saturating_sub(summary.run + abandoned), "not run"),
-    ] {
-        if runs > 0 {
-            text += &format!(", {} {result}", format_thousands(runs));
-        }
-    }
-    text
+    let totals = tables::totals(summary).into_iter();
+    let totals = totals.map(|(runs, result, _)| format!("{} {result}", format_thousands(runs)));
+    Vec::from_iter(totals).join(", ")
 }
 
 /// Formats every problem. Verbose output has all their details, and their entries for the list of
@@ -179,8 +119,8 @@ fn format_problems(summary: &SweepSummary, is_verbose: bool) -> String {
     }
 
     let mut text = String::new();
-    for (position, problem) in problems.iter_mut().enumerate() {
-        if !is_verbose && (problem.is_nested || position >= MAX_DETAILED) {
+    for problem in &mut problems {
+        if !is_verbose {
             problem.shorten();
         }
 

@@ -23,10 +23,8 @@ use super::waiting::{Step, describe};
 use super::{Simulator, Stop};
 use crate::client::{Caller, Client};
 use crate::external::{Call, ExternalWorkload, Progress, RunningWorkload, Streams, View};
+use crate::world::account::AWAIT_WORKLOAD;
 use crate::world::{ScheduledEvent, World};
-
-/// The name of the step in which the workload makes its final calls.
-const AWAIT_WORKLOAD: &str = "await the workload";
 
 /// The name of the assertion that fails if the workload returns an error or panics.
 const ASSERTION: &str = "workload";

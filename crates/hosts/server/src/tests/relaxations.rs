@@ -44,6 +44,11 @@ fn with_line(line: &str) -> crate::Server {
     load(&format!("{text}log.leader = 'leading'\n{line}")).unwrap()
 }
 
+/// Returns the notes on the description of `server`, one on each line.
+fn notes(server: &crate::Server) -> String {
+    server.describe_relaxations().iter().map(|note| format!("{note}\n")).collect()
+}
+
 #[test]
 fn key_is_reported_only_if_its_value_relaxes_the_test() {
     for key in RelaxingKey::ALL {
@@ -53,16 +58,13 @@ fn key_is_reported_only_if_its_value_relaxes_the_test() {
         let server = with_line(relaxing);
         let [(found, text)] = &server.relaxing_keys()[..] else { panic!("{relaxing}") };
         assert!(*found == key && text.contains(key.name()), "{relaxing}: {text}");
-        assert!(server.describe_relaxations().unwrap().contains(text));
+        assert!(notes(&server).contains(text));
     }
 }
 
 #[test]
 fn missing_events_are_reported_unless_the_server_does_not_replicate() {
-    let lacks_events = |line| {
-        let sentence = with_line(line).describe_relaxations().unwrap_or_default();
-        sentence.contains("`raft-events`")
-    };
+    let lacks_events = |line| notes(&with_line(line)).contains("`raft-events`");
     assert!(lacks_events(""));
     assert!(!lacks_events("single-node = true"));
     assert!(lacks_events("raft-events = ['commit']"));
@@ -72,17 +74,19 @@ fn missing_events_are_reported_unless_the_server_does_not_replicate() {
             "raft-events = ['recovered', 'role', 'vote', 'append', 'truncate', 'commit', 'apply', \
              'snapshot_installed', 'snapshot_taken', 'compact', 'conf', {more}]"
         );
-        with_line(&[DELETE, APPEND, &events].concat()).describe_relaxations()
+        notes(&with_line(&[DELETE, APPEND, &events].concat()))
     };
-    assert_eq!(with_events("'persisted'"), None);
-    assert!(with_events("").unwrap().contains("lacks the events for election-quorum"));
+    assert_eq!(with_events("'persisted'"), "");
+    for check in ["events for: election-quorum", "spec/sync-skipped", "term-monotonic"] {
+        assert!(with_events("").contains(check), "{check}");
+    }
 }
 
 #[test]
 fn cluster_has_five_voters_if_it_learns_its_size_and_is_reported_otherwise() {
     for (size, is_fixed) in [("3", true), ("{nodes}", false)] {
         let server = load(&description(&[]).replace("{cluster}", size)).unwrap();
-        let sentence = server.describe_relaxations().unwrap();
+        let sentence = notes(&server);
         assert_eq!(sentence.contains("no run has five voters"), is_fixed, "{sentence}");
         assert_eq!(server.description.can_start_with(5), !is_fixed);
     }
@@ -95,7 +99,7 @@ fn missing_delete_and_append_are_reported() {
         (APPEND, "without `delete`,"),
         (DELETE, "without `append`,"),
     ] {
-        let sentence = with_line(lines).describe_relaxations().unwrap();
+        let sentence = notes(&with_line(lines));
         assert!(sentence.contains(expected), "{sentence}");
     }
 }

@@ -7,12 +7,13 @@ use clap::Args as ClapArgs;
 use squall_report::StateTable;
 use squall_report::lanes::DEFAULT_MAX_ROWS;
 use squall_report::why::{self, ExplainTarget};
+use squall_sweep::text::format_explain_command;
 use squall_system::diagnostics::{LogFilter, LogRecord};
 use squall_system::options::SECOND;
 use squall_system::{MessageKind, Nanos};
 use squall_trace::logs::{EventOrLog, interleave};
 use squall_trace::text::{escape_controls, format_event_line, format_log_line};
-use squall_trace::{Checkpoint, Event, EventKind, Query, UnknownLine};
+use squall_trace::{Checkpoint, Event, EventKind, Query, Status, UnknownLine};
 
 use crate::context::Context;
 use crate::execution::logs;
@@ -133,7 +134,9 @@ pub(crate) fn inspect(args: &InspectArgs, context: &Context) -> Result<u8, Comma
                 .with_logs(&records);
             output::print_listing(&match args.format {
                 Format::Human => {
-                    explanation.render(rows) + &list_other_violations(&events, &target)
+                    explanation.render(rows)
+                        + &list_other_violations(&events, &target)
+                        + &suggest_commands(&events, &target, &path)
                 }
                 Format::Json => format!("{}\n", explanation.to_json()),
             })?;
@@ -202,6 +205,22 @@ fn list_other_violations(events: &[Event], target: &ExplainTarget) -> String {
     let mut text = "\nThis run has other violations. Pass one to --why to explain it:\n".to_owned();
     text.extend(others.iter().map(|signature| format!("  {}\n", escape_controls(signature))));
     text
+}
+
+/// Formats the commands that deal with the violation that `target` selects, if it selects one.
+fn suggest_commands(events: &[Event], target: &ExplainTarget, path: &Path) -> String {
+    let Ok((_, violation)) = why::find_violation(events, target) else { return String::new() };
+    let is_new = violation.status == Status::New;
+    let mut text = "\n".to_owned();
+
+    let is_server = events.iter().any(|event| matches!(event.kind, EventKind::Launch { .. }));
+    if is_server && is_new {
+        let command = format_explain_command(&invocation::command_name(), &violation.signature);
+        text.extend(command.map(|command| output::detail("explain", &command)));
+    }
+
+    let selector = (*target != ExplainTarget::Violation(None)).then(|| target.to_string());
+    text + &invocation::format_follow_ups(path, selector.as_deref(), is_new)
 }
 
 /// A row of a listing.

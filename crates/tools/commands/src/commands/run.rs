@@ -14,6 +14,7 @@
 
 mod result;
 
+use std::collections::BTreeSet;
 use std::path::Path;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
@@ -27,13 +28,14 @@ use squall::internal::verification;
 use squall_scenario::{Case, Requirement};
 use squall_simulator::RunReport;
 use squall_sweep::Divergence;
-use squall_trace::{Tally, TestVerdict, Verdict};
+use squall_trace::account::{Note, NoteKind};
+use squall_trace::{InconclusiveCause, Tally, TestVerdict, Verdict};
 
 use crate::args::{DetailArgs, OutputArgs, OverrideArgs, SeedArgs};
 use crate::context::Context;
 use crate::execution::logs::{self, LogArgs};
 use crate::execution::signals::Signals;
-use crate::execution::{record, relaxations, rerun, shrinking};
+use crate::execution::{record, rerun, shrinking};
 use crate::input::find::LoadedScenario;
 use crate::input::known_failures::KnownFailureArgs;
 use crate::input::registry::server::{recall_failures, trial_notes};
@@ -153,7 +155,7 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
         run.sut = sut;
     }
     let server = context.systems.server(&run.plan.scenario, context.color)?;
-    let relaxed = relaxations::describe(&run.plan.scenario, server.as_ref());
+    let remarks = server.map_or(Vec::new(), |server| trial_notes(&server, &run.plan.scenario));
 
     // A case's expected verdict only applies to its own seed and settings.
     let is_unchanged = overrides.is_empty() && args.known_failures.path().is_none();
@@ -161,7 +163,7 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
 
     // Run the seed. Verifying a failure takes as long again, so the user can read about it meanwhile.
     let mut result = run_and_record(args, &mut run, case.as_ref(), loaded.is_custom, &cost)?;
-    result.relaxed = relaxed;
+    result.account.extend(remarks.iter().map(|remark| Note::from_trial(remark)));
     let color = context.color.on_stdout();
     if args.output.result.format == Format::Human {
         output::print_result(&result.to_text(color))?;
@@ -205,10 +207,9 @@ fn load_scenario(args: &RunArgs, context: &Context) -> Result<LoadedScenario, Co
     project::check_system(&loaded.scenario, context.systems.default_sut())?;
     loaded.scenario.add_other_bugs(known_failures);
 
-    // Squall tries out a server binary before its first use. Remind the user of any problems it saw.
+    // Squall tries out a server binary before its first use. Remind the user of any failures it saw.
     if let Some(server) = context.systems.server(&loaded.scenario, context.color)? {
-        let notes = trial_notes(&server, &loaded.scenario).into_iter();
-        for note in notes.chain(recall_failures(&server)) {
+        for note in recall_failures(&server) {
             output::eprint_line(&format!("note: trial: {note}"));
         }
     }
@@ -254,8 +255,12 @@ fn run_and_record<'a>(
     let unmet = unmet_expectation(run, case, &report);
     tally.unmet += u64::from(unmet.is_some());
 
+    let mut account = report.account();
+    account.extend(describe_unevaluated_keys(run, &report, is_custom));
+
     Ok(RunResult {
         run,
+        account,
         reproduce,
         tally,
         unmet,
@@ -266,8 +271,6 @@ fn run_and_record<'a>(
         html_report: saved.page,
         wall,
         cost: cost.get().filter(|_| args.detail.verbose).cloned().unwrap_or_default(),
-        relaxed: None,
-        is_custom,
         is_verbose: args.detail.verbose,
     })
 }
@@ -275,7 +278,7 @@ fn run_and_record<'a>(
 /// Returns the saved files of a run and the explanation of its failure, if any.
 ///
 /// A failure that has not been `recorded` yet is rerun to record it. So is a run in which the system
-/// did something that Squall can't simulate, if its trace should be saved.
+/// did something that Squall can't simulate, or one of the user's programs never finished, if its trace should be saved.
 fn gather_evidence(
     destination: TraceOutput<'_>,
     run: &PlannedRun,
@@ -285,8 +288,10 @@ fn gather_evidence(
 ) -> SavedFailure {
     let signature = report.verdict.signature();
     let expected = (report.hash, signature.as_ref());
+    let is_stuck =
+        report.verdict.inconclusive_cause() == Some(InconclusiveCause::UnfinishedProgram);
     let is_saved = matches!(destination, TraceOutput::SavedRuns)
-        && (signature.is_some() || report.verdict.is_setup_error());
+        && (signature.is_some() || report.verdict.is_setup_error() || is_stuck);
 
     let unsaved = match recorded {
         Recorded::Written(explanation) => {
@@ -404,6 +409,33 @@ fn unmet_expectation(run: &PlannedRun, case: Option<&Case>, report: &RunReport) 
     }
 
     None
+}
+
+/// Lists the user's own requirements that apply to a whole sweep, and that this run doesn't satisfy.
+/// `is_custom` says whether the scenario is the user's own, and not one of Squall's.
+fn describe_unevaluated_keys(
+    run: &PlannedRun,
+    report: &RunReport,
+    is_custom: bool,
+) -> Option<Note> {
+    if !report.verdict.violations().is_empty() {
+        return None;
+    }
+
+    let unmet = run.plan.scenario.unmet_requirements(&report.evidence());
+    let keys = unmet.into_iter().filter_map(|requirement| match requirement {
+        Requirement::Failure(_) => Some("expect.signatures"),
+        Requirement::Coverage(_) | Requirement::Check(_) => Some("require.coverage"),
+        // This one applies to every run.
+        Requirement::TimedRecovery => None,
+    });
+
+    // An override can name the key, its table or one of its items.
+    let is_overridden = |key: &str| {
+        run.overrides.iter().any(|(set, _)| set.starts_with(key) || key.starts_with(set))
+    };
+    let keys = BTreeSet::from_iter(keys.filter(|key| is_custom || is_overridden(key)));
+    Note::list(NoteKind::OwnCheck, "evaluated only by a sweep", keys)
 }
 
 /// Returns the lines that announce a run. If `is_verbose` is set, they include the cluster's size

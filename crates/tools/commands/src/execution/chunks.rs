@@ -18,7 +18,6 @@ use squall_report::why::ExplainTarget;
 use squall_scenario::Plan;
 use squall_scenario::judge::decide;
 use squall_simulator::{EffectivePlan, RunReport};
-use squall_sweep::caveats::WORKAROUNDS;
 use squall_sweep::record::{
     EFFECTIVE_FAULTS_COUNTER, KNOWN_COMPLETE_COUNTER, RunTotals, SIMULATED_TIME_COUNTER,
     SUCCESSFUL_WRITES_COUNTER, WRITES_COUNTER,
@@ -341,18 +340,10 @@ fn totals(planned: &PlannedRun, report: &RunReport, explanation: Vec<String>) ->
         seed: planned.plan.seed,
         hash: Some(report.hash),
         record: Some(record::of_run(planned, report).with_explanation(explanation)),
+        totals: report.totals(),
+        functions: report.reached_functions.clone(),
         ..RunTotals::default()
     };
-    run.tested.clone_from(&report.tested);
-    run.untested_checks = report.untested_checks().collect();
-    run.health.clone_from(&report.health);
-    run.notes = record::notes(report);
-    run.functions.clone_from(&report.reached_functions);
-    run.faults.clone_from(&report.fault_kinds);
-    run.not_tested =
-        report.unsupported.keys().map(|left| (left.item.clone(), left.reason)).collect();
-    let workarounds = planned.sut.active_workarounds(&planned.plan.scenario);
-    run.not_tested.extend(workarounds.into_iter().map(|key| (key.into(), WORKAROUNDS)));
 
     let built_in = report.coverage.iter().map(|hit| (hit.point.name().to_owned(), hit.hits));
     let points = built_in.chain(report.application_coverage.clone());
@@ -373,7 +364,6 @@ fn totals(planned: &PlannedRun, report: &RunReport, explanation: Vec<String>) ->
     if report.has_reached_end && violations.any(|violation| violation.status.known_as().is_some()) {
         run.counters.push((KNOWN_COMPLETE_COUNTER, 1));
     }
-    run.counters.extend(report.exemptions().into_keys().map(|exemption| (exemption.counter(), 1)));
 
     let availability = &report.availability;
     run.recoveries = availability.recoveries.clone();

@@ -2,14 +2,15 @@
 
 use std::io::Write;
 use std::path::Path;
-use std::sync::OnceLock;
+use std::sync::{Once, OnceLock};
 
 use squall::internal::planned_run::PlannedRun;
 use squall::internal::recording::{self, Recording};
-use squall_simulator::{LivenessNote, RunDivergence, RunReport};
-use squall_sweep::{Divergence, Note, RunRecord};
+use squall_simulator::{RunDivergence, RunReport};
+use squall_sweep::{Divergence, RunRecord};
 use squall_system::diagnostics::LogFilter;
-use squall_trace::{CheckId, Event, TestVerdict};
+use squall_trace::account::WORKAROUND_WARNING;
+use squall_trace::{Event, TestVerdict};
 
 use crate::printing::output::{self, CommandError};
 use crate::storage::saved_runs;
@@ -62,35 +63,14 @@ pub(crate) fn of_run(run: &PlannedRun, report: &RunReport) -> RunRecord {
     }
 }
 
-/// Returns the notes on what has happened in a run, for both `run` and `sweep`.
-pub(crate) fn notes(report: &RunReport) -> Vec<Note> {
-    let mut notes = Vec::new();
-    for function in &report.spins {
-        notes.push(Note {
-            topic: format!("spin in {function}"),
-            text: format!("a thread spun in `{function}` for over half a second"),
-            duration: None,
-            is_routine: false,
-        });
-    }
+/// Warns if `run` has a workaround on, for a command that prints no account. It warns only once, because
+/// a corpus has many runs of one system.
+pub(crate) fn warn_of_workarounds(run: &PlannedRun) {
+    static WARNING: Once = Once::new();
 
-    // A stall is an outage itself, and any new failure matters more than one. But a known crash, for
-    // example, must not hide that the cluster also froze.
-    let mut violations = report.verdict.violations().iter();
-    if violations.any(|found| found.status.known_as().is_none() || found.is_from(CheckId::Liveness))
-    {
-        return notes;
+    if !run.sut.active_workarounds(&run.plan.scenario).is_empty() {
+        WARNING.call_once(|| output::eprint_line(&format!("    note  {WORKAROUND_WARNING}")));
     }
-
-    for note in &report.availability.notes {
-        notes.push(Note {
-            topic: note.topic().to_owned(),
-            text: note.to_string(),
-            duration: note.outage().map(|outage| outage.duration),
-            is_routine: matches!(note, LivenessNote::MostlyUnsuccessful { .. }),
-        });
-    }
-    notes
 }
 
 /// Converts the first difference between two runs to excerpts of their trace lines.

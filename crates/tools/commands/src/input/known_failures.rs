@@ -7,6 +7,7 @@ use squall::internal::planned_run::PlannedRun;
 use squall_scenario::{Case, KnownFailure};
 
 use crate::context::Context;
+use crate::execution::record;
 use crate::input::{find, signatures};
 use crate::printing::format;
 use crate::printing::output::CommandError;
@@ -41,7 +42,7 @@ impl KnownFailureArgs {
         Ok(entries)
     }
 
-    /// Reads a case, and returns it with a run that has the other bugs of the list.
+    /// Reads a case to verify, and returns it with a run that has the other bugs of the list.
     pub(crate) fn load_case(
         &self,
         path: &Path,
@@ -50,6 +51,7 @@ impl KnownFailureArgs {
         let entries = self.read(context)?;
         let (case, mut run) = find::load_case(path, context)?;
         run.plan.scenario.add_other_bugs(entries);
+        record::warn_of_workarounds(&run);
         Ok((case, run))
     }
 }

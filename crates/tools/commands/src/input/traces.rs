@@ -315,6 +315,8 @@ pub(crate) fn judge<'a>(
     (replayed, difference): (Provisional, Option<Divergence>),
     context: &Context,
 ) -> Result<ReplayResult<'a>, CommandError> {
+    record::warn_of_workarounds(&recorded.run);
+
     // A run with the recorded events has the recorded verdict. Any other run is a new one, in which
     // the cluster may have been stuck without a violation to show for it.
     let mut run = recorded.run.clone();

@@ -4,8 +4,7 @@
 use serde_json::Value;
 use squall::internal::planned_run::PlannedRun;
 use squall_scenario::ScriptedFault;
-use squall_simulator::{EffectivePlan, PlannedOp};
-use squall_sweep::caveats::Caveat;
+use squall_simulator::{EffectivePlan, PlannedOp, UnsupportedFeature};
 
 use crate::exit;
 use crate::printing::format;
@@ -44,9 +43,8 @@ fn render_text(run: &PlannedRun) -> String {
     if let Some(values) = format::format_setting_values(run) {
         text.push_str(&format!("\n  settings: {values}"));
     }
-    let skipped = scope.unsupported.keys().map(|skipped| (skipped.reason, &*skipped.item));
-    for caveat in Caveat::unsupported(skipped, true) {
-        text.push_str(&format!("\n  {}", caveat.full()));
+    for UnsupportedFeature { item, reason } in scope.unsupported.keys() {
+        text.push_str(&format!("\n  not tested, because {reason}: {item}"));
     }
 
     for (fault, number) in plan.faults.iter().zip(1..) {

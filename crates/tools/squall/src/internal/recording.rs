@@ -9,7 +9,9 @@ use squall_report::{ReportInput, SuggestedCommands};
 use squall_scenario::{CaseRecording, Plan};
 use squall_simulator::Provisional;
 use squall_system::diagnostics::{LogFilter, LogRecord};
-use squall_trace::{BuildInfo, Event, LoadedTrace, TraceFooter, TraceHeader, TraceWriter, Verdict};
+use squall_trace::{
+    BuildInfo, Event, EventKind, LoadedTrace, TraceFooter, TraceHeader, TraceWriter, Verdict,
+};
 
 use crate::Sut;
 use crate::internal::logging;
@@ -211,6 +213,7 @@ impl Recording {
             signature: report.verdict.signature(),
             counts,
             host: report.host.clone(),
+            account: Some(report.account()),
         };
         writer.finish(&footer)?;
         trace.footer = Some(footer);
@@ -254,9 +257,11 @@ pub fn run_and_explain(
 /// The explanation of a run's first violation, which can be shortened to fit on a screen.
 #[derive(Default)]
 pub enum FailureSummary {
-    /// The run has no violation.
+    /// The run was not recorded.
     #[default]
     Empty,
+    /// The run has no violation, and these are the last lines that the user's programs have printed.
+    Output(Vec<String>),
     /// The violation is beyond the events that were kept.
     TooLong,
     Explained(Box<Explanation>),
@@ -267,11 +272,24 @@ impl FailureSummary {
     const USUAL_LINES: usize = 20;
 
     fn new(events: &[Event], logs: &[LogRecord], result: &Provisional) -> Self {
-        let Some(signature) = result.signature() else { return FailureSummary::Empty };
+        let Some(signature) = result.signature() else { return Self::last_output(events) };
         match explain_failure(events, &ExplainTarget::Violation(Some(signature.into()))) {
             Ok(why) => FailureSummary::Explained(Box::new(why.with_logs(logs))),
             Err(_) => FailureSummary::TooLong,
         }
+    }
+
+    /// Quotes the programs on the operator's machine, in case the run has waited for one in vain.
+    fn last_output(events: &[Event]) -> Self {
+        const MAX_LINES: usize = 5;
+
+        let lines = events.iter().rev().filter_map(|event| match &event.kind {
+            EventKind::Log { node: 0, program, text, .. } => Some(format!("{program}: {text}")),
+            _ => None,
+        });
+        let mut lines = Vec::from_iter(lines.take(MAX_LINES));
+        lines.reverse();
+        FailureSummary::Output(lines)
     }
 
     /// Returns the explanation at its usual length.
@@ -285,6 +303,7 @@ impl FailureSummary {
 
         match self {
             FailureSummary::Empty => Vec::new(),
+            FailureSummary::Output(lines) => lines.clone(),
             FailureSummary::TooLong => {
                 vec!["The run is too long to explain here; use `inspect --why`.".to_owned()]
             }

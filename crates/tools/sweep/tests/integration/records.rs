@@ -12,6 +12,7 @@ use squall_sweep::{
     BinaryInfo, ChunkRecord, ChunkSpec, EarlyEnd, ManifestScenario, MergeScope, RecordSet, RunId,
     RunRecord, Seeds, Shard, SweepManifest, SweepSummary, VerifyPolicy,
 };
+use squall_trace::account::{Note, NoteKind, Observation, ObservationTotals, ScenarioTotals};
 use squall_trace::{
     BuildInfo, Histogram, InconclusiveCause, Status, TestVerdict, Verdict, Violation,
 };
@@ -48,12 +49,12 @@ fn failure(violations: &[(&str, u64)]) -> RunRecord {
 }
 
 /// Returns a note about an outage of this length.
-fn outage(seconds: u64) -> squall_sweep::Note {
-    squall_sweep::Note {
+fn outage(seconds: u64) -> Observation {
+    Observation {
         topic: "outage".to_owned(),
         text: format!("an outage of {seconds} s"),
         duration: Some(seconds),
-        is_routine: false,
+        ..Observation::default()
     }
 }
 
@@ -73,8 +74,7 @@ fn run(manifest: &SweepManifest, scenario: &str, seed: u64) -> RunTotals {
     (0..seed % 3).for_each(|outage| recoveries.add((seed + outage) * 1_000_000));
     RunTotals {
         functions: [seed % 5].into(),
-        health: Vec::new(),
-        notes: Vec::from_iter(seed.is_multiple_of(4).then(|| outage(seed % 12))),
+        totals: totals(seed),
         unreported: Vec::new(),
         seed,
         hash: Some(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15)),
@@ -85,19 +85,38 @@ fn run(manifest: &SweepManifest, scenario: &str, seed: u64) -> RunTotals {
         } else {
             Vec::new()
         },
-        tested: vec![("linearizable", true), ("lease", seed == 2)],
-        faults: Default::default(),
-        untested_checks: if seed == 2 { Vec::new() } else { vec![("lease", "nothing to check")] },
-        not_tested: if seed % 4 == 1 {
-            vec![("transfer".into(), "not supported")]
-        } else {
-            Vec::new()
-        },
         recoveries,
         longest_read_outage: Some(seed % 50),
         longest_write_outage: None,
         record,
     }
+}
+
+/// Returns the totals of a seed that has nothing but an `observation`.
+fn observed(seed: u64, observation: Option<Observation>) -> ScenarioTotals {
+    let entry = observation
+        .map(|example| (example.topic.clone(), ObservationTotals { runs: 1, example, seed }));
+    ScenarioTotals { observations: entry.into_iter().collect(), ..ScenarioTotals::default() }
+}
+
+/// Returns the facts about a seed that the account of its sweep rests on.
+fn totals(seed: u64) -> ScenarioTotals {
+    let mut totals = observed(seed, seed.is_multiple_of(4).then(|| outage(seed % 12)));
+
+    let tested = &mut totals.tested;
+    tested.checks = [("linearizable".into(), 1), ("lease".into(), u64::from(seed == 2))].into();
+    tested.limits.extend(Note::list(
+        NoteKind::Relaxed,
+        "relaxed by",
+        ["always", ["even", "odd"][seed as usize % 2]],
+    ));
+    if seed != 2 {
+        tested.untested_checks.insert("lease".into(), [("nothing to check".into(), 1)].into());
+    }
+    if seed % 4 == 1 {
+        tested.not_tested.insert("not supported".into(), [("transfer".into(), 1)].into());
+    }
+    totals
 }
 
 /// Builds a chunk's record by joining two partial records, the first of which has `cut` seeds. If
@@ -711,18 +730,18 @@ fn sweep_needs_a_successful_write_unless_it_has_none() {
 #[test]
 fn unsuccessful_operations_get_a_note_only_if_most_runs_have_them() {
     let manifest = manifest(&["a"], Seeds::Range { first: 0, end: 3 }, 3);
-    let note = squall_sweep::Note {
+    let note = Observation {
         topic: "mostly-unsuccessful".to_owned(),
         text: "only 1 of 9 reads succeeded".to_owned(),
-        duration: None,
         is_routine: true,
+        ..Observation::default()
     };
 
     for (weak_runs, is_noted) in [(1, false), (2, true)] {
         let mut chunk = manifest.empty_record(0, 0);
         for seed in 0..3 {
-            let notes = Vec::from_iter((seed < weak_runs).then(|| note.clone()));
-            chunk.push_run(RunTotals { seed, notes, ..RunTotals::default() });
+            let totals = observed(seed, (seed < weak_runs).then(|| note.clone()));
+            chunk.push_run(RunTotals { seed, totals, ..RunTotals::default() });
         }
         let text = render_summary(&summarize(&manifest, &[chunk.to_json_lines()]), "", false);
         assert_eq!(text.contains(&note.text), is_noted, "{text}");
@@ -736,8 +755,8 @@ fn summary_names_the_longest_outage_with_its_seed() {
     for (chunk, name, outages) in [(0, "a", [4, 0, 9]), (1, "b", [5, 20, 20])] {
         let mut record = ChunkRecord::new(&manifest.id, chunk, name, 0);
         for (seed, seconds) in (0..).zip(outages) {
-            let notes = if seconds == 0 { Vec::new() } else { vec![outage(1), outage(seconds)] };
-            record.push_run(RunTotals { seed, notes, ..RunTotals::default() });
+            let totals = observed(seed, (seconds > 0).then(|| outage(seconds)));
+            record.push_run(RunTotals { seed, totals, ..RunTotals::default() });
         }
         texts.push(record.to_json_lines());
     }

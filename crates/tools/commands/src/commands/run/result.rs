@@ -1,6 +1,6 @@
 //! Formats the result of a run as text or JSON.
 //!
-//! Without `--verbose`, a pass fits in 6 lines and a failure in 25, including the banner. A failure
+//! Without `--verbose`, a pass takes a few lines and a failure at most 25, including the banner. A failure
 //! ends with the command that reproduces it. It is printed before it is verified, so the result of
 //! the verification comes afterwards, if there is anything to say.
 
@@ -12,19 +12,17 @@ use serde_json::{Value, json};
 use squall::InjectedBug;
 use squall::internal::planned_run::PlannedRun;
 use squall::internal::recording::FailureSummary;
-use squall_scenario::Requirement;
 use squall_simulator::{
-    Availability, MissedFault, MissedOperation, Outage, RunReport, SkippedStep, UnsupportedFeature,
+    Availability, MissedFault, MissedOperation, Outage, RunReport, UnsupportedFeature,
 };
-use squall_sweep::caveats::{
-    Caveat, WORKAROUNDS, render_caveats, render_exemptions, render_health, render_relaxations,
-};
+use squall_sweep::format::format_labeled;
 use squall_sweep::text::{advise_longer_deadline, format_explain_command};
-use squall_sweep::{Divergence, RunRecord};
-use squall_system::{RaftEventKind, ReadMode};
+use squall_sweep::{Divergence, RunRecord, ViolationRecord};
+use squall_system::RaftEventKind;
+use squall_trace::account::{Account, Note, NoteKind};
 use squall_trace::{
-    AppliedExemption, Assessment, CheckId, InconclusiveCause, Question, Status, Tally, TestVerdict,
-    Verdict, Violation,
+    AppliedExemption, Assessment, InconclusiveCause, Question, Status, Tally, TestVerdict, Verdict,
+    Violation,
 };
 
 use crate::execution::case;
@@ -86,10 +84,7 @@ pub(crate) struct RunResult<'a> {
     pub(crate) wall: Duration,
     /// The lines about the cost of a server's run without any reruns, if the output is verbose.
     pub(crate) cost: String,
-    /// A sentence about everything that the scenario and a server's description leave unchecked.
-    pub(crate) relaxed: Option<String>,
-    /// Whether the scenario is the user's own, and not one of Squall's.
-    pub(crate) is_custom: bool,
+    pub(crate) account: Account,
     pub(crate) is_verbose: bool,
 }
 
@@ -136,7 +131,7 @@ impl RunResult<'_> {
         }
 
         let label = output::verdict(self.verdict(), color);
-        let rest = self.format_statistics() + &self.format_caveats() + &self.cost;
+        let rest = self.format_statistics() + &self.format_account() + &self.cost;
         match &self.report.verdict {
             Verdict::Pass => format!(
                 "{label}  {}, {}   hash {}   {}\n{rest}",
@@ -153,9 +148,10 @@ impl RunResult<'_> {
                 self.format_next_steps()
             ),
             Verdict::Inconclusive(why) => format!(
-                "{label}  {}\n          {}\n{rest}{}{}",
+                "{label}  {}\n          {}\n{rest}{}{}{}",
                 wrap_text(&why.reason, self.verdict().word().len() + 2, TEXT_COLUMN),
                 self.format_times(),
+                self.format_program_output(),
                 self.format_missed_faults(),
                 self.format_next_steps()
             ),
@@ -229,177 +225,26 @@ impl RunResult<'_> {
         counts.collect::<Vec<_>>().join(", ")
     }
 
-    /// Formats the workarounds and skipped faults, followed by the other violations of a failed run,
-    /// or by the checks that any other run didn't apply.
-    fn format_caveats(&self) -> String {
-        let skipped = self.report.unsupported.keys().map(|one| (one.reason, &*one.item));
-        let avoided =
-            self.workarounds().into_iter().map(|key| -> (&str, &str) { (WORKAROUNDS, key) });
-        let notes = record::notes(&self.report).into_iter();
-        let mut caveats = Vec::from_iter(notes.map(|note| Caveat::sentence(note.text)));
-        caveats.extend(Caveat::unsupported(skipped.chain(avoided), self.is_verbose));
+    /// Formats the run's account. Verbose output also describes the first application of each exemption.
+    fn format_account(&self) -> String {
+        let mut lines = self.account.lines(self.is_verbose, "-v");
 
-        if let [first, rest @ ..] = self.report.verdict.violations() {
-            let known = rest.iter().filter_map(|other| other.status.known_as());
-            let known = known.filter(|name| first.status.known_as() != Some(name));
-            if let Some(error) = &self.report.setup_error {
-                let error = format::truncate(&format::one_line(error), MAX_SETUP_ERROR_CHARS);
-                caveats
-                    .insert(0, Caveat::sentence(format!("a setup error ended the run: {error}")));
-            }
-            caveats.extend(Caveat::list("also affected", other_keys(first, rest)));
-            caveats.extend(Caveat::list("known", BTreeSet::from_iter(known)));
-        } else {
-            let bug = self.run.plan.scenario.injected_bug.iter();
-            let undetected = bug.map(|bug| format!("the injected bug `{bug}` was not detected"));
-            caveats.splice(..0, undetected.map(Caveat::sentence));
-
-            caveats.extend(self.dropped_faults());
-            caveats.extend(self.unreported_events());
-            caveats.extend(self.untested_checks());
-            caveats.extend(Caveat::list("evaluated only by a sweep", self.unevaluated_keys()));
-        }
-
-        self.format_health()
-            + &self.format_exemptions()
-            + &self.format_relaxations()
-            + &render_caveats(&caveats, self.is_verbose)
-    }
-
-    /// Says what a server's description leaves unchecked. That doesn't weaken a new failure, whose
-    /// explanation needs the space.
-    fn format_relaxations(&self) -> String {
-        let mut violations = self.report.verdict.violations().iter();
-        let has_new_failure = violations.any(|violation| violation.status == Status::New);
-        match &self.relaxed {
-            Some(sentence) if self.is_verbose || !has_new_failure => render_relaxations(sentence),
-            _ => String::new(),
-        }
-    }
-
-    /// Lists the health checks that were not tested or, if the output is verbose, all of them.
-    fn format_health(&self) -> String {
-        let assessments = self.report.health.iter();
-        let lines: Vec<String> = match self.is_verbose {
-            true => assessments.map(Assessment::to_string).collect(),
-            false => assessments.filter_map(describe_gap).collect(),
-        };
-        render_health(&lines, self.is_verbose)
-    }
-
-    /// Names the exemptions that have applied or, if the output is verbose, describes the first
-    /// application of each.
-    fn format_exemptions(&self) -> String {
-        let exemptions = self.report.exemptions().into_iter();
-        if self.is_verbose {
-            let first_exemptions = exemptions.filter_map(|(exemption, _)| {
-                self.report.applied_exemptions.iter().find(|applied| applied.exemption == exemption)
-            });
-            let describe = |AppliedExemption { exemption, detail, .. }: &AppliedExemption| {
+        let mut described = BTreeSet::new();
+        for AppliedExemption { exemption, detail, .. } in &self.report.applied_exemptions {
+            if self.is_verbose && described.insert(exemption) {
                 let detail = format::truncate(&format::one_line(detail), MAX_MESSAGE_CHARS);
-                render_exemptions(&[format!("{}: {detail}", exemption.name())])
-            };
-            return first_exemptions.map(describe).collect();
-        }
-
-        let names = exemptions.map(|(exemption, nodes)| match nodes.is_empty() {
-            true => exemption.name().to_owned(),
-            false => format!("{} {nodes}", exemption.name()),
-        });
-        render_exemptions(&names.collect::<Vec<_>>())
-    }
-
-    /// Lists the optional and random faults that had no effect. The verdict accounts for the required
-    /// ones, and another caveat for the unsupported ones.
-    fn dropped_faults(&self) -> Option<Caveat> {
-        let is_dropped =
-            |fault: &&MissedFault| fault.optional && !fault.unsupported && !fault.partial;
-        let dropped = self.report.missed.iter().filter(is_dropped);
-        let names = dropped.map(|fault| format!("{} ({})", fault.id, fault.kind));
-        Caveat::list("faults not tested (no effect)", names)
-    }
-
-    /// Returns the scenario's keys that apply to a whole sweep, except those that this run satisfies.
-    /// Unless the output is verbose, only the keys that the user has set are included.
-    fn unevaluated_keys(&self) -> BTreeSet<&'static str> {
-        let scenario = &self.run.plan.scenario;
-        let unmet = scenario.unmet_requirements(&self.report.evidence());
-        let keys = unmet.into_iter().filter_map(|requirement| match requirement {
-            Requirement::Failure(_) => Some("expect.signatures"),
-            Requirement::Coverage(_) | Requirement::Check(_) => Some("require.coverage"),
-            // This one applies to every run.
-            Requirement::TimedRecovery => None,
-        });
-
-        // An override can name the key, its table or one of its items.
-        let is_overridden = |key: &str| {
-            self.run.overrides.iter().any(|(set, _)| set.starts_with(key) || key.starts_with(set))
-        };
-        keys.filter(|key| self.is_verbose || self.is_custom || is_overridden(key)).collect()
-    }
-
-    /// Returns a note about the violations that could not be detected because the system doesn't
-    /// report the necessary Raft events.
-    fn unreported_events(&self) -> Option<Caveat> {
-        let RunReport { raft_events, undetectable, .. } = &self.report;
-        if undetectable.is_empty() {
-            return None;
-        }
-
-        let lost =
-            format_count(undetectable.len() as u64, "kind of violation", "kinds of violation");
-        let names: Vec<&str> = raft_events.iter().map(RaftEventKind::name).collect();
-        let reason = if !self.is_verbose {
-            "too few Raft events".to_owned()
-        } else if names.is_empty() {
-            "the system reports no Raft events".to_owned()
-        } else {
-            format!("the system reports only {}", names.join(", "))
-        };
-        Some(Caveat::sentence(format!("not tested ({reason}): {lost}")))
-    }
-
-    /// Lists the checks that were not tested and, if the output is verbose, the other steps that were
-    /// left out.
-    fn untested_checks(&self) -> Vec<Caveat> {
-        let checks = self.report.untested_checks();
-        let checks = checks.filter(|(check, reason)| {
-            self.is_verbose || self.is_due(check) && !self.is_implied_by_health(check, reason)
-        });
-
-        let steps = self.report.skipped_steps.iter();
-        let steps = steps.filter(|step| self.is_verbose && step.check.is_none());
-        let steps = steps.map(|step| (step.name.as_str(), step.reason));
-
-        let mut untested: Vec<(&str, &str)> = checks.collect();
-        untested.extend(steps);
-        Caveat::not_tested(untested)
-    }
-
-    /// Returns whether a note on the health checks already gives the `reason` for not testing `check`. Those
-    /// precede the durability check, so they say nothing about it.
-    fn is_implied_by_health(&self, check: &str, reason: &str) -> bool {
-        let mut gaps = self.report.health.iter().filter(|assessment| assessment.result.is_gap());
-        check != CheckId::Durability.name() && gaps.any(|gap| gap.result.reason() == Some(reason))
-    }
-
-    /// Returns whether this run should have tested `check`. A check of a feature that the
-    /// scenario doesn't use leaves the user nothing to fix.
-    fn is_due(&self, check: &str) -> bool {
-        let settings = self.run.plan.scenario.node_settings();
-        match CheckId::named(check) {
-            Some(CheckId::Lease) => settings.read_mode == ReadMode::Lease,
-            Some(CheckId::SnapshotPrefix) => settings.portable.snapshot_every > 0,
-            // These need a fault, and a fault that was skipped or had no effect gets its own note.
-            Some(CheckId::ConfigSafety | CheckId::AdminResponses | CheckId::LogPersistence) => {
-                false
+                lines.push(("exempt", format!("{}: {detail}", exemption.name())));
             }
-            _ => true,
         }
+        format_labeled(&lines)
     }
 
-    fn workarounds(&self) -> Vec<&'static str> {
-        self.run.sut.active_workarounds(&self.run.plan.scenario)
+    /// Quotes the last output of the user's programs, if the run is inconclusive because one has not finished.
+    fn format_program_output(&self) -> String {
+        if self.report.verdict.inconclusive_cause() != Some(InconclusiveCause::UnfinishedProgram) {
+            return String::new();
+        }
+        self.explanation.lines().iter().map(|line| detail("output", line)).collect()
     }
 
     /// Lists the required faults and operations that had no effect.
@@ -427,7 +272,7 @@ impl RunResult<'_> {
         let mut head = self.format_failure_head(first, color);
 
         let mut tail =
-            format!("\n{}{}", self.format_other_violations(first), self.format_caveats());
+            format!("\n{}{}", self.format_other_violations(first), self.format_account());
         tail += &self.format_failure_details(first);
         tail += &self.format_explain_step(first);
         tail += &self.format_next_steps();
@@ -476,14 +321,31 @@ impl RunResult<'_> {
         head + &String::from_iter(lines.iter().map(|line| format!("  {line}\n")))
     }
 
-    /// Lists the signatures other than that of the `first` violation, except known failures. Unlike
-    /// a note, this list is never shortened.
+    /// Lists whatever else went wrong besides the `first` violation. Every new signature has a line.
     fn format_other_violations(&self, first: &Violation) -> String {
-        let violations = self.report.verdict.violations().iter();
-        let listed = violations.filter(|other| other.status.known_as().is_none());
+        let rest = &self.report.verdict.violations()[1..];
+        let listed = rest.iter().filter(|other| other.status.known_as().is_none());
         let mut signatures: BTreeSet<_> = listed.map(Violation::label).collect();
         signatures.remove(&first.label());
-        signatures.iter().map(|signature| format!("    also  {signature}\n")).collect()
+        let mut text =
+            String::from_iter(signatures.iter().map(|name| format!("    also  {name}\n")));
+
+        let mut lines = Vec::new();
+        if let Some(error) = &self.report.setup_error {
+            let error = format::truncate(&format::one_line(error), MAX_SETUP_ERROR_CHARS);
+            lines.push(("also", format!("a setup error ended the run: {error}")));
+        }
+        if let Some(keys) = Note::list(NoteKind::Remark, "affected", other_keys(first, rest)) {
+            lines.push(("also", if self.is_verbose { keys.to_string() } else { keys.brief() }));
+        }
+
+        let known = rest.iter().filter_map(|other| other.status.known_as());
+        let known = BTreeSet::from_iter(known.filter(|name| first.status.known_as() != Some(name)));
+        if !known.is_empty() {
+            lines.push(("known", Vec::from_iter(known).join(", ")));
+        }
+        text += &format_labeled(&lines);
+        text
     }
 
     /// Formats the result of a failure's verification, which follows [the text](Self::to_text). A
@@ -529,8 +391,8 @@ impl RunResult<'_> {
     /// run.
     fn format_next_steps(&self) -> String {
         let mut text = String::new();
-        if let Some(path) = &self.trace {
-            let path = format::quote_path(path);
+        if let Some(trace) = &self.trace {
+            let path = format::quote_path(trace);
             let program = invocation::command_name();
             let has_failed = !self.report.verdict.violations().is_empty();
             if !has_failed {
@@ -541,10 +403,11 @@ impl RunResult<'_> {
             }
             if has_failed {
                 text += &detail("inspect", &format!("{program} inspect {path} --why"));
-                text += &detail("shrink", &format!("{program} shrink {path}"));
-                if self.report.verdict.has_new_violation() {
-                    text += &detail("keep", &format!("{program} corpus add {path} --expect pass"));
-                }
+                text += &invocation::format_follow_ups(
+                    trace,
+                    None,
+                    self.report.verdict.has_new_violation(),
+                );
             }
         }
         text + &detail("reproduce", &self.reproduce)
@@ -561,7 +424,8 @@ impl RunResult<'_> {
 
     /// Formats the command that shows whether the cluster is only slow, if `first` is a missed deadline.
     fn format_longer_deadline(&self, first: &Violation) -> String {
-        let (Some(missed), Status::New) = (first.deadline, &first.status) else {
+        let (Some(missed), Status::New) = (ViolationRecord::from(first).deadline, &first.status)
+        else {
             return String::new();
         };
         let [_, command, advice] = advise_longer_deadline(&self.reproduce, missed);
@@ -598,30 +462,20 @@ impl RunResult<'_> {
         coverage.extend(report.coverage.iter().map(|hit| (hit.point.name().to_owned(), hit.hits)));
 
         json!({
+            "account": self.account,
             "missed": report.missed.iter().map(missed_fault_json).collect::<Vec<_>>(),
             "missed_operations": report.missed_operations.iter().map(missed_operation_json).collect::<Vec<_>>(),
             "not_tested": report.unsupported.iter().map(not_tested_json).collect::<Vec<_>>(),
-            "workarounds": self.workarounds(),
+            "workarounds": report.setup.workarounds,
             "health": report.health.iter().map(assessment_json).collect::<Vec<_>>(),
             "exemptions": report.applied_exemptions.iter().map(exemption_json).collect::<Vec<_>>(),
-            "relaxed": self.relaxed,
-            "checks": self.check_states(),
-            "skipped_steps": report.skipped_steps.iter().map(skipped_step_json).collect::<Vec<_>>(),
             "raft_events": report.raft_events.iter().map(RaftEventKind::name).collect::<Vec<_>>(),
-            "undetectable": report.undetectable,
             "availability": availability_json(&report.availability),
             "t": report.end_time,
             "counters": counters_json(report),
             "coverage": coverage,
             "wall_ms": u64::try_from(self.wall.as_millis()).unwrap_or(u64::MAX),
         })
-    }
-
-    /// Returns whether each check was tested.
-    fn check_states(&self) -> BTreeMap<&'static str, String> {
-        let state = |is_tested| if is_tested { "tested" } else { "not tested" };
-        let checks = self.report.tested.iter();
-        checks.map(|&(check, is_tested)| (check, state(is_tested).to_owned())).collect()
     }
 }
 
@@ -682,20 +536,9 @@ fn other_keys(first: &Violation, rest: &[Violation]) -> Vec<String> {
     alike.filter(|other| other.key.is_some()).map(|other| other.subject().to_string()).collect()
 }
 
-/// Says why a health check was not tested, if that weakens the run's pass.
-fn describe_gap(Assessment { check, result, nodes }: &Assessment) -> Option<String> {
-    let reason = result.reason().filter(|_| result.is_gap())?;
-    let place = if nodes.is_empty() { String::new() } else { format!(" at {nodes}") };
-    Some(format!("not tested{place} ({reason}): {}", check.subject()))
-}
-
 fn assessment_json(Assessment { check, result, nodes }: &Assessment) -> Value {
     let nodes: Vec<String> = nodes.iter().map(|node| format!("n{node}")).collect();
     json!({ "name": check.name(), "result": result.name(), "nodes": nodes })
-}
-
-fn skipped_step_json(SkippedStep { name, reason, check }: &SkippedStep) -> Value {
-    json!({ "what": name, "why": reason, "check": check.map(CheckId::name) })
 }
 
 fn exemption_json(AppliedExemption { exemption, nodes, detail, .. }: &AppliedExemption) -> Value {

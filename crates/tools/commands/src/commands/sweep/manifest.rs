@@ -14,7 +14,7 @@ use squall_trace::BuildInfo;
 use super::args::{ManifestArgs, ManifestContentArgs};
 use crate::context::Context;
 use crate::execution::chunks::WorkerFault;
-use crate::execution::{relaxations, supervisor};
+use crate::execution::supervisor;
 use crate::exit;
 use crate::input::find::{self, LoadedScenario};
 use crate::input::project;
@@ -111,14 +111,12 @@ pub(crate) fn manifest(
         entry.program = program_hashes(&scenario);
         entry.basic = planned.len() < basic_count;
 
-        if !entry.basic {
-            let server = context.systems.server(&scenario, context.color)?;
-            entry.relaxed = relaxations::describe(&scenario, server.as_ref());
-            if let Some(server) = server {
-                server.check_previous_release().map_err(CommandError::bad_input)?;
-                entry.functions = server.measured_functions(&scenario);
-                entry.trial_notes = trial_notes(&server, &scenario).into_iter().collect();
-            }
+        if !entry.basic
+            && let Some(server) = context.systems.server(&scenario, context.color)?
+        {
+            server.check_previous_release().map_err(CommandError::bad_input)?;
+            entry.functions = server.measured_functions(&scenario);
+            entry.trial_notes = trial_notes(&server, &scenario).into_iter().collect();
         }
         planned.push(entry);
     }

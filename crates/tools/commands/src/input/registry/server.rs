@@ -376,7 +376,7 @@ fn report_failure(
         lines.extend(describe_stall(run, &trace.explanation));
         lines.extend(format_states(run));
     }
-    if violation.deadline.is_some() {
+    if squall_sweep::ViolationRecord::from(violation).deadline.is_some() {
         lines.extend(advise_on_stall(path, run));
     }
     lines.extend(format_explain_command(&squall, signature));

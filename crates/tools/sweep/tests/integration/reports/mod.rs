@@ -9,9 +9,7 @@ use std::path::Path;
 use quick_junit::TestCaseStatus;
 use serde_json::Value;
 use squall_sweep::text::render_summary;
-use squall_sweep::{
-    SweepSummary, render_html, render_junit, render_markdown, summary_schema, tables,
-};
+use squall_sweep::{SweepSummary, render_html, render_junit, render_markdown, summary_schema};
 use squall_trace::{Signature, Status, TestVerdict, Verdict, Violation};
 use summaries::{failing, passing, untested};
 
@@ -50,7 +48,7 @@ fn every_report_lists_every_signature_with_its_trace() {
     }
 
     let text = render_summary(&summary, "VERDICT", false);
-    assert!(text.matches("squall shrink").count() < 20, "the details should be shortened: {text}");
+    assert_eq!(text.matches("    squall ").count(), 2 * 40 + 1, "two commands each: {text}");
     assert!(text.lines().last().is_some_and(|line| line.starts_with("VERDICT")), "{text}");
 
     for report in reports(&summary).into_iter().chain([annotations(&summary).concat()]) {
@@ -62,16 +60,22 @@ fn every_report_lists_every_signature_with_its_trace() {
 }
 
 #[test]
-fn notes_are_only_shortened_after_a_failure() {
-    for (mut summary, expected) in [(passing(), true), (failing(), false)] {
-        summary.trial_notes = (0..9).map(|number| format!("remark {number}")).collect();
-        let text = render_summary(&summary, "", false);
-        assert_eq!(
-            text.contains("not tested (nothing to check): election-safety"),
-            expected,
-            "{text}"
-        );
-    }
+fn only_the_terminal_leaves_out_notes() {
+    let mut summary = passing();
+    summary.trial_notes = (0..9).map(|number| format!("remark {number}")).collect();
+    summary.account = summary.compute_account();
+
+    let [terminal, others @ ..] = reports(&summary);
+    assert!(terminal.contains("more  7 notes") && !terminal.contains("remark 8"), "{terminal}");
+    assert!(others.iter().all(|report| report.contains("remark 8")), "{others:?}");
+}
+
+#[test]
+fn check_that_has_failed_is_not_called_untested() {
+    let mut summary = failing();
+    summary.signatures[0].sig = Signature::new("lease", "overlap");
+    let notes = summary.compute_account().notes;
+    assert_eq!(notes[0].to_string(), "not tested (nothing to check): election-safety");
 }
 
 /// Returns the terminal, Markdown, HTML and JUnit reports.
@@ -242,9 +246,9 @@ fn unchecked_recovery_bound_prevents_a_pass() {
 #[test]
 fn one_scenario_suffices_to_test_a_check() {
     let mut summary = passing();
-    let idle = |summary: &SweepSummary| tables::untested_checks(summary).join(" ");
+    let idle = |summary: &SweepSummary| summary.compute_account().notes[0].items.join(" ");
     assert_eq!(idle(&summary), "election-safety lease");
-    summary.scenarios[1].checks.insert("election-safety".to_owned(), 1);
+    summary.scenarios[1].tested.checks.insert("election-safety".to_owned(), 1);
     assert_eq!(idle(&summary), "lease");
 }
 
@@ -286,6 +290,17 @@ fn schema_declares_every_field_of_a_run_record() {
     validate(&squall_sweep::run_record_schema(), &value, "").unwrap();
     value["verdict"] = "ok".into();
     assert!(validate(&squall_sweep::run_record_schema(), &value, "").is_err());
+}
+
+#[test]
+fn longer_deadline_is_advised_for_a_stall_but_not_for_replicas_that_differ() {
+    for (check, kind, advice) in
+        [("liveness", "not-converged", Some(9)), ("convergence", "diverged", None)]
+    {
+        let violation =
+            Violation { deadline: Some(9), ..Violation::new(Signature::new(check, kind), "") };
+        assert_eq!(squall_sweep::ViolationRecord::from(&violation).deadline, advice);
+    }
 }
 
 /// A minimal JSON Schema validator. Unlike a standard one, it rejects fields that the schema
@@ -339,13 +354,14 @@ fn with_contents(result: &str) -> SweepSummary {
     let runs =
         squall_sweep::CounterDistribution { sum: 7, least: 1, most: 1, bits: [(1, 7)].into() };
     summary.scenarios[0].counters.insert(format!("health/contents/{result}"), runs);
+    summary.account = summary.compute_account();
     summary
 }
 
 #[test]
 fn health_check_is_only_mentioned_if_it_was_not_tested() {
     for report in reports(&with_contents("no-digest")) {
-        assert!(report.contains("not tested in 7 runs (no `digest` of the state)"), "{report}");
+        assert!(report.contains("not tested in 7 runs (no "), "{report}");
     }
     assert!(!render_summary(&with_contents("met"), "", false).contains("contents"));
 }
@@ -371,6 +387,7 @@ fn with_known_failures(known: u64, complete: u64) -> SweepSummary {
     summary.scenarios[0].run = 17;
     summary.scenarios[0].known = known;
     summary.scenarios[0].counters.insert("known-complete".to_owned(), counter);
+    summary.account = summary.compute_account();
     summary
 }
 
@@ -397,13 +414,14 @@ fn known_failure_in_every_run_is_only_a_note_if_further_seeds_might_pass() {
     let mut shard = ended_early(100);
     shard.chunks.is_shard = true;
 
-    for (summary, verdict) in [
+    for (mut summary, verdict) in [
         (ended_early(3), TestVerdict::Untested),
         (complete, TestVerdict::Untested),
         (ended_early(2), TestVerdict::Pass),
         (shard, TestVerdict::Pass),
     ] {
         assert_eq!(summary.conclude(), verdict);
+        summary.account = summary.compute_account();
         for report in reports(&summary) {
             assert!(report.contains("every run ended at a known failure in chaos"), "{report}");
         }

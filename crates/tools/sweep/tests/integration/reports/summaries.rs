@@ -15,6 +15,7 @@ fn summary(value: serde_json::Value) -> SweepSummary {
         scenario.unreachable = disks.iter().map(|name| needs(name)).collect();
     }
     summary.verdict = summary.conclude();
+    summary.account = summary.compute_account();
     summary
 }
 
