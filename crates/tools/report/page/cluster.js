@@ -29,7 +29,8 @@ function findKnownColumns(run) {
 function rowOfState(page, id, state) {
   const row = element('tr', undefined, page.isMarked(id) ? { class: 'named' } : {});
   row.append(element('th', nodeWithTier(page.run, id), { scope: 'row' }));
-  const cells = state ? cellsOf(state) : ['-', '', '', '', '', ''];
+  const isAtFault = /^(spec|durability|\w+-persistence)\//.test(page.run.about.signature) && page.isMarked(id);
+  const cells = state ? cellsOf(state, isAtFault) : ['-', '', '', '', '', ''];
   const before = page.shown.get(id);
   cells.forEach((text, at) => {
     const cell = element('td', text);
@@ -47,14 +48,17 @@ function rowOfState(page, id, state) {
   return row;
 }
 
-/** Returns the texts of a node's row. A value that the system doesn't report is shown as `?`. */
-function cellsOf(state) {
+/**
+ * Returns the texts of a node's row. A value that the system doesn't report is shown as `?`. Only the
+ * node itself says what it has synced, which may be untrue if it `isAtFault`.
+ */
+function cellsOf(state, isAtFault) {
   const names = { leader: '★ leader', 'pre-candidate': 'pre-cand.' };
   const role = state.up ? names[state.role] ?? state.role ?? 'running' : '✖ down';
   const missing = unsynced(state);
   const disk = !state.up ? state.down : state.error ? `failed: ${state.error}`
     : state.unsynced_vote ? 'vote unsynced'
-    : missing > 0 ? `${missing} unsynced` : missing === undefined ? '' : 'synced';
+    : missing > 0 ? `${missing} unsynced` : missing === undefined ? '' : isAtFault ? 'reported synced' : 'synced';
   return [state.removed ? `${role} (removed)` : role, ...[termText(state.term), state.commit, state.applied, state.last?.[0]].map((value) => String(value ?? '?')), disk];
 }
 

@@ -84,6 +84,12 @@ function describe(run, pos) {
   return collapsePadding(run.texts[pos].slice(run.texts[pos].indexOf(' ')).trim());
 }
 
+/** Like `describe`, but leaves the nodes that have never started, and so have no lane, out of each set. */
+function describeStep(run, pos) {
+  const shown = (set) => set.split(' ').filter((id) => run.nodes.has(id)).join(' ') || set;
+  return describe(run, pos).replace(/(?<=\{)n\d+( n\d+)*(?=\})/g, shown);
+}
+
 /** Returns the node or client at which the event at `pos` occurs. */
 function actor(run, pos) {
   return run.texts[pos].split(' ', 1)[0];

@@ -53,6 +53,7 @@ async function main() {
   const page = new Page(readRun(await unpack(find('#run').textContent)));
   renderHeader(page);
   renderWhy(page);
+  renderAccount(page);
   renderRecipe(page);
   renderServer(page);
   renderFaults(page);

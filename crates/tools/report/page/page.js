@@ -193,6 +193,7 @@ class Page {
   /** Returns the whole page to the opening screen. */
   toOpeningScreen() {
     this.restore(this.opening);
+    find('#recipe').open = false;
     for (const pane of document.querySelectorAll('#sentence, #story, #cluster')) pane.scrollTo(0, 0);
 
     // The lanes that fit depend on the window, so their place is only known once they are drawn.
@@ -281,9 +282,12 @@ class Page {
    */
   filter(text) {
     const showsLog = this.run.hasServers && this.view !== 'all' && !text.trim();
-    const test = showsLog ? (pos) => isLogOrFault(this.run, pos) : parseQuery(this.run, text);
+    // The lines of the other nodes would push those that precede an exit out of view.
+    const { k, node } = this.run.events[this.moment] ?? {};
+    const exited = this.run.about.violation && ['node.halt', 'node.panic'].includes(k) ? node : undefined;
+    const test = showsLog ? (pos) => isLogOrFault(this.run, pos, exited) : parseQuery(this.run, text);
     this.query = text.trim();
-    find('#contents').textContent = showsLog ? 'logs and faults (choose All for every event)' : 'event';
+    find('#contents').textContent = showsLog ? `${exited ? `log of ${exited}` : 'logs'} and faults (choose All for every event)` : 'event';
     const positions = [];
     for (let pos = 0; pos < this.run.count; pos++) if (test(pos)) positions.push(pos);
     this.hits = Uint32Array.from(positions);

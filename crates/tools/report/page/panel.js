@@ -13,7 +13,8 @@ function renderHeader(page) {
   find('#signature').textContent = about.signature;
   renderOtherViolations(page);
   const [headline, rest] = splitSentence(collapsePadding(about.sentence));
-  find('#sentence').replaceChildren(headline, element('span', rest));
+  find('#sentence').replaceChildren(...withCode(headline), element('span'));
+  find('#sentence span').append(...withCode(rest));
   const bug = about.injected_bug && `injected bug: ${about.injected_bug}`;
   const settings = Object.entries(about.settings ?? {}).map(([name, value]) => `${name} = ${JSON.stringify(value)}`);
   find('#inputs').textContent = [about.name, about.seed && `seed ${about.seed}`, about.system, ...settings, bug,
@@ -93,23 +94,45 @@ const HEADING_LENGTH_MAX = 150;
 
 /** Splits a long sentence after its first colon, into a heading and details. */
 function splitSentence(text) {
-  const outsideParentheses = text.replace(/\([^()]*\)/g, part => ' '.repeat(part.length));
+  const outsideParentheses = text.replace(/`[^`]*`|\([^()]*\)/g, part => ' '.repeat(part.length));
   const at = text.length > HEADING_LENGTH_MAX ? outsideParentheses.indexOf(': ', 40) + 1 : 0;
   const isWorthSplitting = at > 0 && text.length - at > 20;
   return isWorthSplitting ? [text.slice(0, at), text.slice(at)] : [text, ''];
 }
 
+/** Splits `text` into strings and elements, so that its parts between backticks are set as code. */
+const withCode = (text) => text.split(/`([^`]*)`/).map((part, at) => (at % 2 ? element('code', part) : part));
+
 /** Creates a paragraph in which text between backticks is set as code. */
 function paragraph(text) {
   const created = element('p');
-  created.append(...text.split(/`([^`]*)`/).map((part, at) => (at % 2 ? element('code', part) : part)));
+  created.append(...withCode(text));
   return created;
 }
+
+/** Renders what the run has checked, excused, relaxed and left out. A failure has this section folded. */
+function renderAccount({ run: { about } }) {
+  const section = find('#account');
+  section.hidden = Boolean(about.history);
+  section.open = !about.violation;
+  if (!about.account) {
+    section.append(paragraph('This trace does not record that.'));
+    return;
+  }
+
+  const { held, notes } = about.account;
+  if (held.length) section.append(paragraph(`held: ${held.join(', ')}`));
+  section.append(...notes.map(({ text, items }) => paragraph(items ? `${text}: ${items.join(', ')}` : text)));
+}
+
+/** The number of steps up to which all of them are pinned in view, and not only the decisive one. */
+const PINNED_STEPS_MAX = 3;
 
 /** Renders the numbered steps of the violation and its explanation. */
 function renderWhy(page) {
   const { run } = page;
   find('#why').hidden = !run.steps.length && !run.about.why;
+  find('#steps').classList.toggle('few', run.steps.length <= PINNED_STEPS_MAX);
   find('#steps').replaceChildren(...run.steps.map((step) => {
     const item = element('li');
     const text = element('span');
@@ -125,7 +148,9 @@ function renderWhy(page) {
   if (!why) return;
   const clues = why.clues.flatMap((fact) =>
     [paragraph(collapsePadding(fact.text)), eventList(page, fact.evidence, why.marked)]);
-  find('#cause').replaceChildren(...clues, ...lossyStops(page));
+  // That a restart has failed is only a symptom, and the stop that it cites may have lost nothing.
+  const isSymptom = why.clues[0]?.kind === 'RestartFailed';
+  find('#cause').replaceChildren(...(isSymptom ? [...lossyStops(page), ...clues] : [...clues, ...lossyStops(page)]));
   if (find('#cause').children.length && run.steps.length) find('#cause').append(element('h2', 'Evidence of the violation'));
   const property = why.property ? [element('p', `Violated property: ${why.property}.`)] : [];
   if (why.notation) property.push(element('p', why.notation));
@@ -265,7 +290,7 @@ function operationSummary(run, operation) {
 }
 
 function eventSummary(run, pos) {
-  return [element('strong', `${actor(run, pos)} ${describe(run, pos)}`.replace(/^-- /, '')), element('br'),
+  return [element('strong', `${actor(run, pos)} ${describeStep(run, pos)}`.replace(/^-- /, '')), element('br'),
     element('time', shortTime(run.time[pos]))];
 }
 
@@ -308,7 +333,9 @@ function renderSelected(page) {
 
   const cause = event.cause === undefined ? -1 : posOfSeq(run, event.cause);
   const effect = run.effects.get(event.seq);
-  const parts = [element('strong', truncate(`${actor(run, selected)} ${describe(run, selected)}`, HEADING_LENGTH_MAX)), element('br'),
+  const heading = element('strong');
+  heading.append(...withCode(truncate(`${actor(run, selected)} ${describe(run, selected)}`, HEADING_LENGTH_MAX)));
+  const parts = [heading, element('br'),
     element('time', preciseTime(event.t) + (clock.isReal ? `, seq ${event.seq}` : '')), element('br')];
   const step = (label, pos) => {
     const button = element('button', label, { type: 'button', title: `${actor(run, pos)} ${describe(run, pos)}` });

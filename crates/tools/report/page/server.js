@@ -4,10 +4,14 @@
 /** The kinds of event that the table shows beside a server's log: faults, starts, exits and roles. */
 const NOTABLE_KINDS = /^(fault\.|node\.|disk\.(fault|damage-read)$|thread\.|admin\.|app\.assertion-failed$|raft\.role$)/;
 
-/** Returns true if the event at `pos` is a server's log line, a fault or evidence of the violation. */
-function isLogOrFault(run, pos) {
-  const { k, seq, err } = run.events[pos];
-  return seq in run.about.server_log || NOTABLE_KINDS.test(k) || (k.startsWith('disk.') && Boolean(err)) || run.core.has(pos);
+/**
+ * Returns true if the event at `pos` is a server's log line, a fault or evidence of the violation. With
+ * `author`, only the lines of that node count.
+ */
+function isLogOrFault(run, pos, author) {
+  const { k, seq, err, node } = run.events[pos];
+  const isLine = seq in run.about.server_log && (!author || node === author);
+  return isLine || NOTABLE_KINDS.test(k) || (k.startsWith('disk.') && Boolean(err)) || run.core.has(pos);
 }
 
 /** Creates a collapsed section that holds preformatted text. */

@@ -51,6 +51,7 @@ function placeNumbers(pen, marks) {
 
 /**
  * Returns where a step is drawn: on its client's lane for an operation, or else on its node's lane.
+ * The start of a wait for several nodes is on the lane of the first.
  */
 function markOf(pen, step, nodes) {
   const { run } = pen.axis;
@@ -59,7 +60,7 @@ function markOf(pen, step, nodes) {
     return lane && { step, ...boxOf(pen, step.operation, lane) };
   }
   const event = run.events[step.pos];
-  const lane = nodes.get(event.node) ?? pen.laneOfClient(event.client);
+  const lane = nodes.get(event.node) ?? pen.laneOfClient(event.client) ?? (event.healthy && nodes.get(event.healthy[0]));
   const x = pen.xOf(step.pos);
   return lane && { step, from: x, to: x, y: lane.y };
 }
@@ -88,7 +89,7 @@ function drawMark(pen, { step, from, to, x, y, isOpen }) {
     c.strokeRect(from, y - 8, Math.min(to, pen.right + 20) - from, 16);
     text = `${operation.id} ${formatCall(operation)}${formatResult(operation)}`;
   } else {
-    text = leadWithFatalMessage(describe(axis.run, step.pos));
+    text = leadWithFatalMessage(describeStep(axis.run, step.pos));
   }
   drawNumber(pen, number, operation ? x - 5 : x, operation ? y - 13 : y);
   const offsets = operation ? [[8, -18], [-18, -18], [0, 18], [-12, 18]]

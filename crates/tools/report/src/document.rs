@@ -189,6 +189,7 @@ fn report_metadata(input: &ReportInput, moment: Nanos) -> Value {
         "timed": input.is_timed,
         "reproduce": input.commands.reproduce,
         "violation": violation,
+        "account": input.account,
         "linearizability": linearizability(input),
         "history": input.history.as_ref().map(|history| json!({
             "model": history.model,

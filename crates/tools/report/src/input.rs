@@ -3,6 +3,7 @@
 use squall_history::formats::ImportedHistory;
 use squall_history::linearizability::{DetailedVerdict, Linearization};
 use squall_system::diagnostics::LogRecord;
+use squall_trace::account::Account;
 use squall_trace::{Event, LoadedTrace, TraceHeader, UnknownLine, Violation};
 
 use crate::imported::{self, HistoryDetails};
@@ -34,6 +35,8 @@ pub struct ReportInput {
     pub header: Option<TraceHeader>,
     /// The run hash, or `None` for a history or a truncated trace.
     pub hash: Option<u64>,
+    /// What the run has checked, excused, relaxed and left out, if its trace records that.
+    pub account: Option<Account>,
     /// The events, in order.
     pub events: Vec<Event>,
     /// The system's log records, in order.
@@ -68,7 +71,8 @@ impl ReportInput {
             verdict: verdict.to_owned(),
             reason: reason.to_owned(),
             violations,
-            hash: footer.map(|footer| footer.hash),
+            hash: footer.as_ref().map(|footer| footer.hash),
+            account: footer.and_then(|footer| footer.account),
             focus: ExplainTarget::Violation(None),
             header: Some(header),
             events,
@@ -121,6 +125,7 @@ impl ReportInput {
             focus: ExplainTarget::Violation(None),
             header: None,
             hash: None,
+            account: None,
             is_timed: found.timed,
             history: Some(HistoryDetails {
                 model: found.model.name(),

@@ -294,6 +294,10 @@ export function testContents() {
   it('torn write is on the first screen', NEEDS_TORN_WRITE, () => withReport(server(), async (tab) => {
     assert.match(await textOf(tab, '#cause .lossy'), /1 write torn/);
     assert.ok(await isInPane(tab, '#cause .lossy', '#story'));
+    assert.match(await textOf(tab, '#cause button'), /lost|torn/);
+    const authors = await tab.evaluate(() => [...document.querySelectorAll('#table tr[data-pos]')]
+      .map((row) => squall.events[row.dataset.pos]).filter(({ k }) => k === 'log.line').map(({ node }) => node));
+    assert.deepEqual([...new Set(authors)], [await tab.evaluate(() => squall.cursor.node)]);
     assert.ok(await tab.evaluate(() => squall.draw().labels.some((text) => text.includes('write torn'))));
     assert.match(await textOf(tab, '#faults'), /1 write torn/);
 
@@ -311,6 +315,7 @@ export function testContents() {
   it('steps for a bug report say which rule of the protocol was broken, and how', () =>
     withReport(reportOfRun('spec', 'swarm --seed 0 --inject-bug no-fsync --set limits.stop-on-violation=true'), async (tab) => {
       assert.match(await textOf(tab, '#recipe pre'), /Result \(spec\/.*Violated property.* persists term/s);
+      assert.match(await textOf(tab, '#state .named'), /reported synced/);
     }));
 
   it('lines that this build does not know are rows of the table', () => {

@@ -10,7 +10,7 @@ import { testAddress, testContents, testInput, testSearch } from './behavior.js'
 import { IS_FIREFOX, IS_SAMPLE, functions, startBrowser, stopBrowser } from './harness.js';
 import { ETCD } from './inputs.js';
 import { testOpening } from './opening.js';
-import { testEveryReport } from './reports.js';
+import { testEveryReport, testSweepReport } from './reports.js';
 
 describe('report', () => {
   before(startBrowser);
@@ -21,6 +21,7 @@ describe('report', () => {
   testSearch();
   testInput();
   testContents();
+  testSweepReport();
   testEveryReport();
 
   const skip = (IS_FIREFOX || IS_SAMPLE || !ETCD) && 'needs Chromium and every report';

@@ -4,8 +4,9 @@ import assert from 'node:assert/strict';
 import { it } from 'node:test';
 
 import { isInPane } from './behavior.js';
-import { press, textOf, withReport } from './harness.js';
-import { edited, library } from './inputs.js';
+import { press, reportOfRun, textOf, withReport } from './harness.js';
+import { edited, library, powerFailure } from './inputs.js';
+import { runsOfBugs } from './reports.js';
 
 const cursor = (tab) => tab.evaluate(() => squall.cursor);
 
@@ -102,6 +103,34 @@ export function testOpening() {
     assert.equal(await textOf(tab, '#others time'), `${(Math.floor(at / 1e6) / 1e3).toFixed(3)}s`);
     const { op, t } = await cursor(tab);
     assert.deepEqual([op, t], [ops.at(-1), at]);
+  }));
+
+  it('passing run opens on what was checked', () => withReport(powerFailure(), async (tab) => {
+    assert.match(await textOf(tab, '#account'), /held: .*linearizable.*not tested/s);
+    assert.ok(await isInPane(tab, '#account p', '#story'));
+  }));
+
+  it('each of a few steps is in view', () => withReport(library(), async (tab) => {
+    const areVisible = await tab.$$eval('#steps b', (numbers) => numbers.map((number) => {
+      const { x, y, width, height } = number.getBoundingClientRect();
+      return document.elementFromPoint(x + width / 2, y + height / 2) === number;
+    }));
+    assert.ok(areVisible.length > 1 && areVisible.every(Boolean), String(areVisible));
+  }));
+
+  it('stall only names nodes that have a lane, and formats its code', () =>
+    withReport(reportOfRun('blocked-ready-loop', runsOfBugs().get('blocked-ready-loop')), async (tab) => {
+      const states = await textOf(tab, '#state');
+      const named = (await textOf(tab, '#steps')).match(/n\d+/g);
+      assert.deepEqual(named.filter((id) => !states.includes(id)), []);
+      assert.ok(await tab.evaluate(() => squall.draw().labels.some((text) => text.includes('must make progress'))));
+      assert.equal(await textOf(tab, '#sentence code'), 'limits.recovery-deadline');
+    }));
+
+  it('key `v` closes the steps for a bug report', () => withReport(library(), async (tab) => {
+    await tab.click('#recipe summary');
+    await press(tab, 'v');
+    assert.ok(await isInPane(tab, '#why h2', '#story'));
   }));
 
   it('key `v` scrolls every pane back', () => withReport(library(), async (tab) => {
