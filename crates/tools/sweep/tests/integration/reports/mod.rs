@@ -47,9 +47,9 @@ fn every_report_lists_every_signature_with_its_trace() {
         group.message = "word ".repeat(1_000);
     }
 
-    let text = render_summary(&summary, "VERDICT", false);
+    let text = render_summary(&summary, "UNTESTED", false);
     assert_eq!(text.matches("    squall ").count(), 2 * 40 + 1, "two commands each: {text}");
-    assert!(text.lines().last().is_some_and(|line| line.starts_with("VERDICT")), "{text}");
+    assert!(text.lines().last().is_some_and(|line| line.starts_with("UNTESTED")), "{text}");
 
     for report in reports(&summary).into_iter().chain([annotations(&summary).concat()]) {
         for group in &summary.signatures {
