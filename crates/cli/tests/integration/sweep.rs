@@ -558,7 +558,7 @@ fn undetected_injected_bug_is_reported() {
     let tmp = sweep_dir("undetected");
     for (bug, is_missed) in [("torn-tail-fatal", true), ("no-fsync", false)] {
         let result = run(&tmp, &format!("sweep short.toml --seeds 0..1 --inject-bug {bug}"));
-        assert_eq!(result.stdout.contains("was not detected in 1 run"), is_missed, "{result:?}");
+        assert_eq!(result.stdout.contains("was not detected"), is_missed, "{result:?}");
     }
 }
 
@@ -575,12 +575,12 @@ fn every_signature_has_a_command_that_reruns_a_seed() {
 }
 
 #[test]
-fn passing_sweep_says_what_it_has_done_and_only_names_its_routine_notes() {
+fn passing_sweep_says_what_it_has_done_and_only_counts_its_routine_notes() {
     let tmp = TestDir::empty("sweep-extent");
     let line = "sweep swarm --seeds 0..60 --no-require-coverage";
     let output = run(&tmp, line).stdout;
     let verbose = run(&tmp, &format!("{line} -v")).stdout;
-    assert!(output.contains("join untested") && !output.contains("new member"), "{output}");
+    assert!(output.contains("    more  ") && !output.contains("new member"), "{output}");
     assert!(verbose.contains("(a member is lost)"), "{verbose}");
 
     let one = run(&tmp, "run steady --seed 1").stdout;

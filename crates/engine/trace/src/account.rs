@@ -32,6 +32,9 @@ const MAX_LINES: usize = 3;
 /// The columns that a terminal has left for a note after its label.
 const LINE_WIDTH: usize = 70;
 
+/// The characters that fit on two lines, of which wrapping leaves the end of the first unused.
+const TWO_LINES_WIDTH: usize = 115;
+
 /// The subject of a note. The kinds are ordered from the most to the least important.
 #[derive(
     Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize, JsonSchema,
@@ -107,9 +110,12 @@ impl Note {
             more => format!("{}: {} and {more} more", self.text, self.items[..shown].join(", ")),
         };
 
+        // Any of the relaxed keys may be the one that hides a bug, so they get a second line.
+        let width = if self.kind == NoteKind::Relaxed { TWO_LINES_WIDTH } else { LINE_WIDTH };
+
         // A long run can have thousands of items, but each takes at least one column.
         let mut candidates = (1..=self.items.len().min(LINE_WIDTH)).rev().map(with);
-        match candidates.find(|line| line.len() <= LINE_WIDTH) {
+        match candidates.find(|line| line.len() <= width) {
             Some(line) => line,
             None if self.kind == NoteKind::Workaround => self.text.clone(),
             None => with(1),

@@ -6,11 +6,11 @@ const NOTABLE_KINDS = /^(fault\.|node\.|disk\.(fault|damage-read)$|thread\.|admi
 
 /**
  * Returns true if the event at `pos` is a server's log line, a fault or evidence of the violation. With
- * `author`, only the lines of that node count.
+ * `author`, the lines of the other nodes are left out.
  */
 function isLogOrFault(run, pos, author) {
   const { k, seq, err, node } = run.events[pos];
-  const isLine = seq in run.about.server_log && (!author || node === author);
+  const isLine = seq in run.about.server_log && (!author || !node || node === author);
   return isLine || NOTABLE_KINDS.test(k) || (k.startsWith('disk.') && Boolean(err)) || run.core.has(pos);
 }
 

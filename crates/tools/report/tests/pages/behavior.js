@@ -296,7 +296,7 @@ export function testContents() {
     assert.ok(await isInPane(tab, '#cause .lossy', '#story'));
     assert.match(await textOf(tab, '#cause button'), /lost|torn/);
     const authors = await tab.evaluate(() => [...document.querySelectorAll('#table tr[data-pos]')]
-      .map((row) => squall.events[row.dataset.pos]).filter(({ k }) => k === 'log.line').map(({ node }) => node));
+      .map((row) => squall.events[row.dataset.pos]).filter(({ k, node }) => k === 'log.line' && node).map(({ node }) => node));
     assert.deepEqual([...new Set(authors)], [await tab.evaluate(() => squall.cursor.node)]);
     assert.ok(await tab.evaluate(() => squall.draw().labels.some((text) => text.includes('write torn'))));
     assert.match(await textOf(tab, '#faults'), /1 write torn/);
