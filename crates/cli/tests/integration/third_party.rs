@@ -118,18 +118,18 @@ fn untested_checks_are_reported() {
         .stdout
         .split_once("not tested (not declared or not used): ")
         .unwrap_or_else(|| panic!("{result:?}"));
-    let (idle, _) = idle.split_once(" note ").unwrap_or((idle, ""));
-    for check in ["config-safety", "log-matching", "commit-quorum", "vote-persistence"] {
+    let (idle, _) = idle.split_once(" held ").unwrap_or((idle, ""));
+    for check in ["config-safety", "log-matching", "commit-quorum"] {
         assert!(idle.contains(check), "{check}: {idle}");
     }
     assert!(!idle.contains("linearizable"), "{idle}");
     let result = run(&tmp, "", &["run", "s.toml", "--seed", "1", "--format", "json"]);
     let held = result.json()["details"]["account"]["held"].to_string();
     assert!(held.contains("linearizable") && !held.contains("vote-persistence"), "{held}");
-    let sweep = ["sweep", "s.toml", "--seeds", "3", "--seed", "1", "--junit", "j.xml"];
+    let sweep = ["sweep", "s.toml", "--seeds", "3", "--seed", "1", "--junit", "j.xml", "-v"];
     let result = run(&tmp, "", &sweep);
     assert_eq!(result.code, 0, "{result:?}");
-    assert!(result.stdout.contains("not tested (too few Raft events): "), "{result:?}");
+    assert!(result.stdout.contains("(nothing to check): vote-persistence"), "{result:?}");
     let junit = std::fs::read_to_string(tmp.path("j.xml")).expect("cannot read the report");
     let skipped =
         "<skipped message=\"not tested: this check had nothing to verify in any of the 3 runs\"/>";
