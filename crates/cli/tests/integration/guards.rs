@@ -76,7 +76,7 @@ fn case_keeps_the_scenario_and_the_rate_of_its_sweep() {
     let tmp = TestDir::empty("guard-swept");
     fs::create_dir(tmp.path("elsewhere")).unwrap();
     tmp.write("elsewhere/s.toml", unreliable_scenario());
-    let output = expect(&tmp, 100, "sweep elsewhere/s.toml --seeds 0..60").stdout;
+    let output = expect(&tmp, 100, "sweep elsewhere/s.toml --seeds 0..60 -v").stdout;
     fs::remove_file(tmp.path("elsewhere/s.toml")).unwrap();
 
     // One event allows one other seed, so only the sweep can have seen enough failures.
@@ -130,7 +130,7 @@ fn rate_never_comes_from_a_list_of_seeds() {
     let failed = records.filter(|record| record["type"] == "run" && record["verdict"] == "fail");
     tmp.write("seeds", String::from_iter(failed.map(|run| format!("{}\n", run["seed"]))));
 
-    let output = expect(&tmp, 100, "sweep s.toml --seeds @seeds").stdout;
+    let output = expect(&tmp, 100, "sweep s.toml --seeds @seeds -v").stdout;
     let case = read(&tmp, &add(&tmp, printed_addition(&output)));
     let rate = &toml::from_str::<toml::Table>(&case).unwrap()["failure-rate"];
     assert!(rate["failed"].as_integer() < rate["seeds"].as_integer(), "{rate}");

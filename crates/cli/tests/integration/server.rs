@@ -581,7 +581,7 @@ fn failures_and_notes_of_the_trial_are_in_every_format_of_a_summary() {
     let text = std::fs::read_to_string(tmp.path("kv.toml")).expect("the description exists");
     tmp.write("kv.toml", format!("check.command = ['false']\nspin-loops = ['absent']\n{text}"));
 
-    let sweep = "sweep s.toml --sut server:kv.toml --seeds 1..2 --verify none --out s";
+    let sweep = "sweep s.toml --sut server:kv.toml --seeds 1..2 --verify none --out s -v";
     let merge = "sweep merge s --junit s.xml --summary-md s.md --format json";
     let printed = [sweep, merge].map(|command| crate::sweep::run(&tmp, command).stdout);
     let saved = ["s.xml", "s.md", "s/report.html"]
@@ -833,7 +833,7 @@ fn command_for_a_longer_deadline_lets_a_slow_server_pass() {
             )
         });
 
-        for command in ["sweep --seeds 0", "run trial-start --seed 1"] {
+        for command in ["sweep --seeds 0 -v", "run trial-start --seed 1"] {
             let result = crate::sweep::run(&tmp, &format!("{command} --sut server:kv.toml"));
             let output = result.stderr + &result.stdout;
             assert!(
@@ -851,6 +851,27 @@ fn command_for_a_longer_deadline_lets_a_slow_server_pass() {
 }
 
 #[test]
+fn check_that_never_exits_has_its_output_and_a_trace() {
+    // The trial has only three nodes, so it passes.
+    let script = "echo comparing the ledgers; [ ! -d /squall/nodes/n4 ] || sleep 9999";
+    let tmp = directory("server-stuck-check", |text| {
+        format!("recovery-deadline = '4s'\ncheck.command = ['sh', '-c', '{script}']\n{text}")
+    });
+    tmp.write(
+        "s.toml",
+        "about = 'x'\ncluster = { nodes = 4, clients = 1 }\nlimits.duration = '200ms'",
+    );
+
+    let result = crate::sweep::run(&tmp, "run s.toml --seed 1 --sut server:kv.toml");
+    assert!(
+        result.code == 5 && result.stdout.contains("check: comparing the ledgers"),
+        "{result:?}"
+    );
+    let events = tmp.run(&["inspect", "latest", "node:op"]).stdout;
+    assert!(events.contains("starts check"), "{events}");
+}
+
+#[test]
 fn exit_leads_to_its_explanation_and_not_to_a_line_that_would_hide_it() {
     let script = "[ -e once ] && { echo FATAL the log has gaps; exit 1; }; : > once; sync";
     let tmp = directory("server-exit-advice", |text| {
@@ -858,7 +879,7 @@ fn exit_leads_to_its_explanation_and_not_to_a_line_that_would_hide_it() {
         format!("single-node = true\n{}", text.replacen("command = [", &wrapper, 1))
     });
 
-    for command in ["sweep trial-start --seeds 1..2", "run trial-start --seed 1"] {
+    for command in ["sweep trial-start --seeds 1..2 -v", "run trial-start --seed 1"] {
         let output = crate::sweep::run(&tmp, &format!("{command} --sut server:kv.toml")).stdout;
         assert!(!output.contains("expected-exits"), "{output}");
 
@@ -925,7 +946,7 @@ fn run_and_sweep_have_the_same_note_on_an_outage() {
     };
     let in_run = outage("run s.toml --seed 1");
     let in_sweep = outage("sweep s.toml --seeds 1..2 --verify none");
-    let (sentence, _) = in_sweep.split_once(" (s seed 1)").expect(&in_sweep);
+    let (sentence, _) = in_sweep.split_once(", although").expect(&in_sweep);
     assert!(in_run.starts_with(sentence), "{in_run}\n{in_sweep}");
 }
 
