@@ -201,7 +201,7 @@ pub(crate) fn expect_schema() -> Json {
         /// The failures that must occur, each as check/kind or check/*. With the verdict `pass`, the
         /// failures that occurred before the bug was fixed.
         "signatures": one_or_more(schema::signature()),
-        /// The constant text that a failure's message must also have, if it quotes the system. It has
+        /// The wording that a failure's message must also have, if it quotes the system. It has
         /// the form of the filter `wording:`.
         "wording": text(),
     };

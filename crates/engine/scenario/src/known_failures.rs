@@ -20,7 +20,7 @@ use std::collections::BTreeSet;
 use serde_json::{Value as Json, json};
 use squall_system::Nanos;
 use squall_trace::runtimes::is_built_in_message;
-use squall_trace::{Circumstance, Query, Signature, SignaturePattern, Violation, Wording};
+use squall_trace::{Circumstance, Query, Signature, SignaturePattern, Status, Violation, Wording};
 
 use crate::Scenario;
 use crate::expect::signature;
@@ -249,6 +249,17 @@ impl KnownFailure {
 }
 
 impl Scenario {
+    /// Returns the remarks on a `violation`. For a new one, they include the
+    /// [replacements](Self::replacements_for) for the stored identities that nearly match it.
+    #[must_use]
+    pub fn remarks_on(&self, violation: &Violation) -> Vec<String> {
+        let mut remarks = violation.remarks.clone();
+        if violation.status == Status::New {
+            remarks.extend(self.replacements_for(&violation.signature, &violation.message));
+        }
+        remarks
+    }
+
     /// Returns a remark for each stored identity that seems to be for a new violation with this `signature`
     /// and `message`, but doesn't match it: those of the known failures, and that of a case's own bug.
     ///

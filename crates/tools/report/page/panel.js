@@ -15,6 +15,7 @@ function renderHeader(page) {
   const [headline, rest] = splitSentence(collapsePadding(about.sentence));
   find('#sentence').replaceChildren(...withCode(headline), element('span'));
   find('#sentence span').append(...withCode(rest));
+  for (const remark of about.remarks) find('#sentence span').append(element('br'), ...withCode(remark));
   const bug = about.injected_bug && `injected bug: ${about.injected_bug}`;
   const settings = Object.entries(about.settings ?? {}).map(([name, value]) => `${name} = ${JSON.stringify(value)}`);
   find('#inputs').textContent = [about.name, about.seed && `seed ${about.seed}`, about.system, ...settings, bug,

@@ -177,6 +177,7 @@ fn report_metadata(input: &ReportInput, moment: Nanos) -> Value {
         "verdict": input.verdict,
         "signature": first.map_or("", |found| &found.signature),
         "sentence": first.map_or(&input.reason, |found| &found.message),
+        "remarks": first.map_or(&[][..], |found| &found.remarks),
         "name": input.name,
         "seed": header.filter(|header| header.verify().is_ok()).map(|header| header.seed.to_string()),
         "system": build.map(|build| format!("{} {}", build.system, build.system_version)),

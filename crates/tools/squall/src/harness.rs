@@ -243,7 +243,7 @@ impl Simulation {
         }
         details += &format_account(&report.report.account());
 
-        format!("{report}\n\n{details}  reproduce  {reproduce}")
+        format!("{report}{}\n\n{details}  reproduce  {reproduce}", format_remarks(report))
     }
 
     /// Saves the trace of a failure, and its HTML report if that feature is on. Returns its
@@ -351,6 +351,13 @@ fn print_diagnostics(report: &SimulationReport) {
     if let Some(backtrace) = report.backtrace() {
         eprintln!("{}", logging::format_backtrace(backtrace));
     }
+}
+
+/// Returns the remarks on the first violation of a run, each on a new line.
+fn format_remarks(report: &SimulationReport) -> String {
+    let Some(first) = report.violations().first() else { return String::new() };
+    let remarks = report.run.plan.scenario.remarks_on(first);
+    String::from_iter(remarks.iter().map(|remark| format!("\n{remark}")))
 }
 
 /// Runs a seed twice more, and shows the first event at which the two runs differ.

@@ -275,6 +275,7 @@ fn failure_description(
 ) -> String {
     let runs = format_count(group.scenarios[&scenario.name], "run", "runs");
     let mut lines = vec![format!("{} in {runs}", group.label()), group.message.clone()];
+    lines.extend_from_slice(&group.remarks);
     let others = group.distinct_failures().into_iter().skip(1);
     lines.extend(others.map(|(message, run)| format!("also, in {run}: {message}")));
     lines.extend(group.after.iter().map(|head| format!("only after {head}")));

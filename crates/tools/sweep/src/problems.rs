@@ -141,11 +141,12 @@ fn failure(summary: &SweepSummary, group: &FailureGroup) -> Problem {
     let mut lines = group.commands(&summary.program);
     let mut essentials = vec![lines[0].clone(), group.reproduce.clone()];
     essentials.dedup();
-    essentials.extend_from_slice(&group.replacements);
+    let remarks = crate::format_remarks(&group.remarks, 6);
+    essentials.extend_from_slice(&remarks);
 
     lines.extend(group.explain.clone());
     lines.extend_from_slice(&group.longer_deadline);
-    lines.extend(crate::format_remarks(&group.remarks, 6));
+    lines.extend(remarks);
 
     Problem {
         title: format!("{} in {runs} of {scenarios}{order}", group.label()),

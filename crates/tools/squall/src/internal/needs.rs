@@ -112,7 +112,7 @@ fn locations(case: &Case) -> impl Iterator<Item = &str> {
 }
 
 /// Returns `true` if a server forbids `line` under the name that the bug of `case` has. In a line with
-/// a `*`, which stands for numbers, only the constant text is compared.
+/// a `*`, which stands for numbers, only the wording is compared.
 fn is_forbidden(case: &Case, report: &RunReport, line: &str) -> bool {
     let mut patterns =
         locations(case).filter_map(|name| report.forbidden_patterns.get(name)).flatten();

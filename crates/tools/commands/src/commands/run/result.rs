@@ -312,11 +312,7 @@ impl RunResult<'_> {
         let message = format::truncate(&format::one_line(&first.message), MAX_MESSAGE_CHARS);
         head += &format!("\n  {}\n", wrap_text(&message, 2, 2));
 
-        let mut remarks = first.remarks.clone();
-        if first.status == Status::New {
-            let scenario = &self.run.plan.scenario;
-            remarks.extend(scenario.replacements_for(&first.signature, &first.message));
-        }
+        let remarks = self.run.plan.scenario.remarks_on(first);
         let lines = squall_sweep::format_remarks(&remarks, 2);
         head + &String::from_iter(lines.iter().map(|line| format!("  {line}\n")))
     }

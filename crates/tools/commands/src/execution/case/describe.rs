@@ -111,6 +111,11 @@ pub(crate) fn advise_on_other_failure(
             "  {program} corpus add {source} --expect {}",
             case.scenario.expect.verdict()
         ));
+
+        for violation in result.decisive_report().verdict.violations() {
+            let remarks = case.scenario.remarks_on(violation);
+            lines.extend(squall_sweep::format_remarks(&remarks, TEXT_COLUMN));
+        }
     }
 
     let entries = record.suggested_entries();
