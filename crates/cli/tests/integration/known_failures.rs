@@ -25,7 +25,7 @@ pub(crate) fn pasted_entries(stdout: &str) -> String {
 #[test]
 fn printed_entry_names_every_seed_that_will_still_fail() {
     let tmp = sweep_dir("remaining");
-    let sweep = "sweep snapshot-storm --inject-bug release-before-sync --seeds 0..40 -v";
+    let sweep = "sweep crashes --inject-bug no-fsync --seeds 0..6 -v";
     let entries = pasted_entries(&run(&tmp, sweep).stdout);
     tmp.write("known.toml", &entries);
     let comments = entries.lines().filter_map(|line| line.trim().strip_prefix('#'));
@@ -36,8 +36,10 @@ fn printed_entry_names_every_seed_that_will_still_fail() {
     for line in rerun.stdout.lines() {
         let record: serde_json::Value = serde_json::from_str(line).unwrap();
         let Some(violations) = record["violations"].as_array() else { continue };
-        if violations.iter().any(|found| found["status"] != "new") && record["verdict"] == "fail" {
-            let signature = violations[0]["sig"].as_str().unwrap();
+        if violations.iter().any(|found| found["status"] != "new")
+            && let Some(new) = violations.iter().find(|found| found["status"] == "new")
+        {
+            let signature = new["sig"].as_str().unwrap();
             let is_named = comments.contains(&format!("seed {}", record["seed"]));
             assert!(comments.contains(signature), "{line}\n{entries}");
             assert!(is_named || comments.contains(" more."), "{line}\n{entries}");

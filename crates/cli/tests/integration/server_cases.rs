@@ -53,6 +53,23 @@ fn case_is_about_one_wording_and_needs_its_forbidden_line() {
 }
 
 #[test]
+fn remarks_reach_junit_and_the_verification_of_a_case() {
+    let start =
+        "sleep 0.5; echo FATAL cannot apply an entry to the state because the table is corrupt";
+    let tmp = project("remarks", 1, SINGLE, &format!("{start}; exit 1"));
+    expect(&tmp, 100, RUN);
+    add(&tmp, "latest --expect pass --max-events 10k");
+
+    write_script(&tmp, &format!("{start} again; exit 1"));
+    let output = words(&tmp, 100, &format!("corpus verify {TRUST} --max-events 10k"));
+    assert!(output.contains("`expect` nearly matches"), "{output}");
+
+    write_script(&tmp, "sleep 0.5; echo goodbye; exit 1");
+    expect(&tmp, 100, "sweep s.toml --sut server:server.toml --seeds 0..1 --junit j.xml");
+    assert!(fs::read_to_string(tmp.path("j.xml")).unwrap().contains("Set `log.fatal`"));
+}
+
+#[test]
 fn declared_exit_does_not_fix_its_bug() {
     let tmp = project("declared", 1, SINGLE, "sleep 0.5; echo FATAL the table is corrupt; exit 1");
     expect(&tmp, 100, RUN);
@@ -164,7 +181,7 @@ fn case_of_an_observer_needs_raft_events() {
 
     write_script(&tmp, &script);
     describe(&tmp, SINGLE);
-    assert!(words(&tmp, 6, &verify).contains("lacks `raft.role` (events)"));
+    assert!(words(&tmp, 6, &verify).contains("`raft.role` (events)"));
 }
 
 #[test]

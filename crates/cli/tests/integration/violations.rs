@@ -29,7 +29,8 @@ fn three_defects() -> TestDir {
     tmp.write(
         "fixture.toml",
         format!(
-            "env.DEFECTS = '{DEFECTS}'\nsingle-node = true\nmax-value-bytes = 6000\n{description}"
+            "env.DEFECTS = '{DEFECTS}'\nsingle-node = true\nmax-value-bytes = 6000\n\
+             log.fatal = 'assertion failed'\n{description}"
         ),
     );
 

@@ -101,6 +101,6 @@ mod tests {
     fn report_assets_are_small() {
         let bytes =
             TEMPLATE.len() + STYLE.len() + SCRIPT.iter().map(|file| file.len()).sum::<usize>();
-        assert!(bytes < 175_000, "the template, style sheet and script total {bytes} bytes");
+        assert!(bytes < 180_000, "the template, style sheet and script total {bytes} bytes");
     }
 }

@@ -21,8 +21,8 @@ pub(super) fn run_basic(server: &Server, name: &str) -> RunReport {
 #[track_caller]
 pub(super) fn assert_basic_fails(server: &Server, name: &str, expected: &str) {
     let verdict = run_basic(server, name).verdict;
-    let message = verdict.violations().first().map(|found| &found.message);
-    assert!(message.is_some_and(|text| text.contains(expected)), "{name}: {verdict:?}");
+    let text = verdict.violations().first().map(|found| found.remarks.concat() + &found.message);
+    assert!(text.is_some_and(|text| text.contains(expected)), "{name}: {verdict:?}");
 }
 
 /// Returns a cluster that runs `script` in each start. Only n1 stores data.

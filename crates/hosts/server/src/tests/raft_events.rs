@@ -600,7 +600,7 @@ fn advice_for_state_machine_events_asks_for_a_digest_but_not_for_a_term() {
 
     let keys = "raft-events = ['recovered', 'apply', 'snapshot_installed']";
     let notes = reporting("", keys).description.raft_events.advice(&fields);
-    assert!(notes[0].contains("`digest`") && notes[0].contains("snapshots"), "{notes:?}");
+    assert!(notes[0].contains("`digest`") && notes[0].contains("snapshot"), "{notes:?}");
     assert!(!notes.concat().contains("`term`"), "{notes:?}");
 }
 

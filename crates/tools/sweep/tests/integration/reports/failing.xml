@@ -64,6 +64,7 @@ squall run lease-read --seed 2417739004</failure>
     </testsuite>
     <testsuite name="sweep" tests="1" skipped="0" errors="0" failures="0">
         <properties>
+            <property name="note" value="not tested (nothing to check): election-safety, lease"/>
             <property name="squall" value="0.1.0"/>
             <property name="build" value="fedcba9876543210"/>
             <property name="system" value="raft-rs"/>
