@@ -43,7 +43,7 @@ use serde_json::{Map, Value};
 use crate::expect::Expectation;
 use crate::faults::ScriptedFault;
 use crate::needs::Needs;
-use crate::parse::migration::derive_needs;
+use crate::needs::derived::derive_needs;
 use crate::scenario::{Limits, Scenario};
 use crate::syntax::quantity::write_seed;
 

@@ -8,6 +8,8 @@
 //! needs = { events = ["raft.apply", "raft.role"], tables = ["users"], except = ["workload.sessions"] }
 //! ```
 
+pub(crate) mod derived;
+
 use std::collections::BTreeSet;
 
 use serde_json::{Value as Json, json};

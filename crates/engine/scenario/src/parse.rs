@@ -15,7 +15,7 @@ pub mod case;
 pub(crate) mod draw;
 mod ineffective;
 mod json;
-pub(crate) mod migration;
+mod migration;
 mod overrides;
 pub(crate) mod sections;
 pub(crate) mod settings;

@@ -20,7 +20,12 @@ use serde::{Deserialize, Serialize};
 
 pub use self::observations::{Observation, ObservationTotals};
 pub use self::totals::{CheckTotals, Extent, ScenarioTotals, add_counts, merge_maps};
+use crate::codec::{AccountFields, codecs};
 use crate::quantity::format_count;
+
+codecs! {
+    for AccountFields: Account => Account { |account| account, |wire| wire }
+}
 
 /// The text of the note that every result has if a workaround is on.
 pub const WORKAROUND_WARNING: &str =

@@ -18,7 +18,6 @@ use squall_system::{
     ReadPath, RequestId, hash_name,
 };
 
-use crate::account::Account;
 use crate::json::LineSchema;
 use crate::json::{
     ClientText, Data, DigestText, FLAT, FaultText, Line, LinkText, MessageText, NodeList, NodeText,
@@ -195,7 +194,6 @@ codecs! {
     }
     for Counts: BTreeMap<String, u64> => BTreeMap<String, u64> { |counts| counts, |wire| wire }
     for Facts: BTreeMap<String, Vec<String>> => BTreeMap<String, Vec<String>> { |facts| facts, |wire| wire }
-    for AccountFields: Account => Account { |account| account, |wire| wire }
     for Sent: MessageId => MessageWire, at FLAT {
         |id| MessageWire::new(id.from, *id, None), |wire| wire.msg.0,
         subject: |about| (about.node, about.message) = (Some(id.from), Some(*id)), hash: id

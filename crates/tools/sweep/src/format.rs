@@ -57,6 +57,19 @@ fn split_outside_backticks(line: &str) -> Box<dyn Iterator<Item = Word<'_>> + '_
     Box::new(words.map(Word::from))
 }
 
+/// Returns the lines that show a failure's `remarks` in a terminal, where they are indented by `column`.
+#[must_use]
+pub fn format_remarks(remarks: &[String], column: usize) -> Vec<String> {
+    let mut lines = Vec::new();
+    for remark in remarks {
+        let (sentence, to_copy) = remark.split_once('\n').unwrap_or((remark, ""));
+        let wrapped = wrap_text(&sentence.replace(char::is_control, " "), column, column);
+        lines.extend(wrapped.lines().map(|line| line.trim_start().to_owned()));
+        lines.extend(to_copy.lines().map(|line| format!("  {line}")));
+    }
+    lines
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -55,6 +55,7 @@ mod triage;
 pub mod workers;
 
 pub use failure_limit::FailureLimit;
+pub use format::format_remarks;
 pub use functions::{UNREACHED_FUNCTIONS_FILE, render_unreached_functions};
 pub use html::render_html;
 pub use junit::render_junit;
@@ -74,4 +75,3 @@ pub use shard::{Shard, ShardError};
 pub use summary::SweepSummary;
 pub use summary::WORKER_FAILURE_SIGNATURES;
 pub use summary::summary_schema;
-pub use triage::format_remarks;

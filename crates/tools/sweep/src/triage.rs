@@ -377,19 +377,6 @@ impl FailureGroup {
     }
 }
 
-/// Returns the lines that show a failure's `remarks` in a terminal, where they are indented by `column`.
-#[must_use]
-pub fn format_remarks(remarks: &[String], column: usize) -> Vec<String> {
-    let mut lines = Vec::new();
-    for remark in remarks {
-        let (sentence, to_copy) = remark.split_once('\n').unwrap_or((remark, ""));
-        let wrapped = wrap_text(&sentence.replace(char::is_control, " "), column, column);
-        lines.extend(wrapped.lines().map(|line| line.trim_start().to_owned()));
-        lines.extend(to_copy.lines().map(|line| format!("  {line}")));
-    }
-    lines
-}
-
 impl ViolationRecord {
     /// Returns the signature and the circumstances, such as `sut/halt#bad-page (damage)`.
     #[must_use]

@@ -5,14 +5,12 @@
 
 use std::collections::BTreeSet;
 
-use squall_system::RaftEventKind::{Append, Recovered, Role, SnapshotInstalled, Truncate, Vote};
-use squall_system::RaftEventKinds;
-use squall_trace::{CheckCategory, CheckId, FaultKind, SignaturePattern, Wording};
+use squall_trace::{CheckCategory, CheckId, FaultKind};
 
 use crate::case::{Case, GuardKind};
 use crate::known_failures::OTHER_FAILURES;
-use crate::needs::{Feature, FeatureKind, Needs};
-use crate::scenario::Scenario;
+use crate::needs::FeatureKind;
+use crate::needs::derived::{derive_needs, is_server};
 use crate::syntax::reader::Reader;
 use crate::syntax::source::{Field, Node, Span, Value};
 
@@ -93,85 +91,6 @@ pub(super) fn complete_record(case: &mut Case, reader: &mut Reader, root: &Node)
     if rate_value("mixed").is_none() {
         rate.is_mixed = is_anomaly || unsupported.is_none() && (is_crash || may_be_swept);
     }
-}
-
-/// Returns the needs that follow from the `scenario` of a case, for lack of a record of its failing
-/// runs. `unsupported` has the names of everything that its system didn't support, if they are known.
-pub(crate) fn derive_needs(scenario: &Scenario, unsupported: Option<&BTreeSet<String>>) -> Needs {
-    let expect = &scenario.expect;
-    let wording = expect.wording.as_ref().map(Wording::as_str);
-    let mut features = BTreeSet::new();
-
-    let has_workload_failed = wording.is_some_and(|text| text.starts_with("the workload failed"));
-    if scenario.workload.has_external_clients() || has_workload_failed {
-        features.insert(FeatureKind::Program.of(Needs::WORKLOAD));
-    }
-
-    for bug in &expect.signatures {
-        let events = match unsupported {
-            Some(_) if expect.is_found_in_raft_events() => RaftEventKinds::ALL,
-            _ => optional_events(bug),
-        };
-        features.extend(events.iter().map(|kind| FeatureKind::Event.of(kind.name())));
-
-        let Some(location) = bug.location().filter(|name| !name.contains('*')) else { continue };
-        match bug.checks().next() {
-            Some(CheckId::Convergence | CheckId::Durability) => {
-                features.insert(FeatureKind::Table.of(location));
-            }
-            Some(CheckId::Sut) if bug.kind() == "assertion" && is_server(scenario) => {
-                features.extend(sources_of_assertion(location, wording));
-            }
-            _ => {}
-        }
-    }
-
-    let except = unsupported.cloned().unwrap_or_else(|| [Needs::ANY_SETTING.to_owned()].into());
-    features.retain(|feature| !except.contains(&feature.name));
-    Needs { features, except }
-}
-
-/// Returns the kinds of Raft event without which the rule for `bug` still works, but misses some of its
-/// causes. For example, `spec/sync-skipped` only examines votes if they are reported.
-fn optional_events(bug: &SignaturePattern) -> RaftEventKinds {
-    RaftEventKinds::of(match (bug.checks().next(), bug.kind()) {
-        (Some(CheckId::Spec), "sync-skipped") => {
-            &[Append, Truncate, Recovered, SnapshotInstalled, Vote, Role]
-        }
-        (Some(CheckId::Spec), "elected-without-quorum") | (Some(CheckId::ElectionQuorum), _) => {
-            &[Vote]
-        }
-        (Some(CheckId::ApplyOrder), "gap") => &[Recovered],
-        _ => &[],
-    })
-}
-
-/// Returns the features through which a server has failed the assertion `name`.
-fn sources_of_assertion(name: &str, wording: Option<&str>) -> Vec<Feature> {
-    if let Some((_, line)) = wording.and_then(|text| text.split_once("logged a forbidden line")) {
-        let mut features = vec![FeatureKind::Assertion.of(name)];
-
-        // A checksum may have replaced the part of a long line that a pattern has matched.
-        if !line.contains("(checksum ") {
-            features
-                .push(FeatureKind::Line.of(format!("{}*", line.trim_start_matches([':', ' ']))));
-        }
-        return features;
-    }
-
-    let program =
-        Needs::PROGRAMS.into_iter().find(|&program| name.split('-').next() == Some(program));
-    vec![match program {
-        Some(program) => FeatureKind::Program.of(program),
-        None if wording.is_none() && name != "storage-contract" => FeatureKind::Assertion.of(name),
-        // An observer writes its assertions to the file for Raft events, which only exists if some are
-        // declared.
-        None => FeatureKind::Event.of(Needs::ANY_EVENT),
-    }]
-}
-
-fn is_server(scenario: &Scenario) -> bool {
-    scenario.sut.as_ref().is_some_and(|sut| sut.starts_with("server:"))
 }
 
 fn new_field(name: &str, value: Value, span: Span) -> Field {

@@ -191,6 +191,11 @@ impl Test {
 }
 
 impl Server {
+    /// Returns whether the scenario with this name is a basic test.
+    pub(crate) fn is_basic_test(scenario: &str) -> bool {
+        BasicTest::of_scenario(scenario).is_some()
+    }
+
     /// Returns the names of the tests that a default sweep runs before its random seeds. They are
     /// the runs in which the trial has seen a violation, and then the basic tests that apply.
     #[must_use]

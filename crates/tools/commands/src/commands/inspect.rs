@@ -220,7 +220,7 @@ fn suggest_commands(events: &[Event], target: &ExplainTarget, path: &Path) -> St
     }
 
     let selector = (*target != ExplainTarget::Violation(None)).then(|| target.to_string());
-    text + &invocation::format_follow_ups(path, selector.as_deref(), is_new)
+    text + &output::format_follow_ups(path, selector.as_deref(), is_new)
 }
 
 /// A row of a listing.

@@ -5,14 +5,16 @@
 
 use std::borrow::Cow;
 use std::io::{self, ErrorKind, IsTerminal, Write};
+use std::path::Path;
 use std::process::{Child, Command, Stdio};
 use std::sync::atomic::{AtomicBool, Ordering};
 
 use clap::ValueEnum;
 use squall_trace::TestVerdict;
+use squall_trace::text::shell_quote;
 
 use crate::exit;
-use crate::printing::{format, progress};
+use crate::printing::{format, invocation, progress};
 
 /// Whether an output file is being written to stdout, in which case results must go to stderr.
 static IS_STDOUT_RESERVED: AtomicBool = AtomicBool::new(false);
@@ -262,6 +264,20 @@ pub(crate) fn eprint_line(line: &str) {
         true => eprint_unwrapped(&format::wrap_lines(line)),
         false => eprint_unwrapped(line),
     }
+}
+
+/// Formats the commands that shrink a failure in `trace` and, if it `is_new`, keep it as a regression
+/// test. `selector` names the violation, unless that is the run's first.
+pub(crate) fn format_follow_ups(trace: &Path, selector: Option<&str>, is_new: bool) -> String {
+    let program = invocation::command_name();
+    let trace = format::quote_path(trace);
+    let flag = selector.map_or(String::new(), |name| format!(" --violation {}", shell_quote(name)));
+
+    let mut text = detail("shrink", &format!("{program} shrink {trace}{flag}"));
+    if is_new {
+        text += &detail("keep", &format!("{program} corpus add {trace} --expect pass{flag}"));
+    }
+    text
 }
 
 /// Prints a line to stderr without wrapping it.

@@ -13,7 +13,6 @@ use std::time::{Duration, Instant};
 use squall_trace::Event;
 
 use crate::printing::format::{self, TEXT_COLUMN};
-use crate::printing::output;
 
 /// The width of the status line's text, in columns.
 const STATUS_WIDTH: usize = 68;
@@ -138,7 +137,7 @@ pub(crate) fn report(text: String) {
     let mut printed_at = PRINTED_AT.lock().unwrap_or_else(PoisonError::into_inner);
     if printed_at.get_or_insert_with(Instant::now).elapsed() >= LINE_INTERVAL {
         *printed_at = Some(Instant::now());
-        output::eprint_line(&format!("{:TEXT_COLUMN$}{text}", ""));
+        let _ = writeln!(io::stderr(), "{:TEXT_COLUMN$}{text}", "");
     }
 }
 

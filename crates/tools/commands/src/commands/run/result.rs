@@ -399,7 +399,7 @@ impl RunResult<'_> {
             }
             if has_failed {
                 text += &detail("inspect", &format!("{program} inspect {path} --why"));
-                text += &invocation::format_follow_ups(
+                text += &output::format_follow_ups(
                     trace,
                     None,
                     self.report.verdict.has_new_violation(),
