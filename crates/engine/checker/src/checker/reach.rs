@@ -12,12 +12,16 @@ impl Checker {
     /// Returns the signatures that cannot be detected because the system doesn't report all of the
     /// Raft events that they depend on.
     pub fn undetectable_signatures(&self) -> impl Iterator<Item = String> {
-        CHECKS.iter().flat_map(move |(check, _, inputs)| {
+        let without_events = CHECKS.iter().flat_map(move |(check, _, inputs)| {
             let kinds = check.kinds.iter().zip(*inputs);
             let disabled =
                 kinds.filter(move |(_, inputs)| !self.violation_log.can_rely_on(**inputs));
             disabled.map(|((kind, _), _)| format!("{}/{kind}", check.name()))
-        })
+        });
+
+        // More events wouldn't enable a rule that the system has turned off.
+        let turned_off = Vec::from_iter(self.spec.disabled_rules());
+        without_events.filter(move |signature| turned_off.iter().all(|off| **off != **signature))
     }
 
     /// Returns the signatures that the checker can't report, for lack of events or because the system

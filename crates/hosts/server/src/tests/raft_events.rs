@@ -330,6 +330,36 @@ fn quorums_are_counted_in_own_ids_and_violations_show_both_names() {
 }
 
 #[test]
+fn learners_that_have_not_started_may_be_added_at_once() {
+    let overlaps = |start: &str, first: &str, second: &str| {
+        let script = format!(
+            r#"first_start || exec FIXTURE proxy {{id}}
+            change() {{ report append '"term":1,"kind":"conf","digest":7,"index":'$1; report conf "$2"; }}
+            state 1; role leader 1
+            {start}
+            change 2 '{first}'; change 3 '{second}'"#
+        );
+        let server = reporting(&script, &LOG_EVENTS.replace("'persisted'", "'conf'"));
+        let run = run(&server, 1, "", &[("limits.stop-on-violation", "false")]);
+        run.report
+            .verdict
+            .violations()
+            .iter()
+            .any(|found| found.signature == "config-safety/two-at-once")
+    };
+    let unconfigured = r#"append 1; report commit '"index":1'"#;
+    let alone = r#"change 1 '"voters":[1]'; report commit '"index":1'"#;
+    for start in [unconfigured, alone] {
+        assert!(!overlaps(
+            start,
+            r#""voters":[1],"learners":[2]"#,
+            r#""voters":[1],"learners":[2,3]"#
+        ));
+    }
+    assert!(overlaps(alone, r#""voters":[1,2]"#, r#""voters":[1,2,3]"#));
+}
+
+#[test]
 fn new_id_of_a_removed_server_is_reported_as_an_exemption() {
     let is_exempt = |voters: &str| {
         let script = format!(

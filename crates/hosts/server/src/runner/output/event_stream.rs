@@ -32,7 +32,7 @@ use serde::de::IgnoredAny;
 use serde_json::{Map, Value};
 use squall_subprocess::parse_raft_event;
 use squall_system::RaftEventKind::{Append, Apply, Commit};
-use squall_system::{Halt, NodeId, NodeSet, RaftEvent, Role};
+use squall_system::{EntryKind, Halt, NodeId, NodeSet, RaftEvent, Role};
 use squall_trace::{AppliedExemption, EventKind, Exemption, state};
 
 use super::assertions;
@@ -343,6 +343,7 @@ impl EventStream {
             RaftEvent::Conf { .. } => self.partial_conf = None,
             // These events are checked against the members, and one of those may never start.
             RaftEvent::Role { role: Role::Leader, .. }
+            | RaftEvent::Append { kind: EntryKind::Conf, .. }
             | RaftEvent::Commit { .. }
             | RaftEvent::Apply { .. } => {
                 if !self.has_conf
