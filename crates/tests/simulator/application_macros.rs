@@ -35,7 +35,9 @@ impl System for Hooked {
 
     fn contract(config: &Config) -> Contract {
         let Config { stops_on_disk_error, .. } = *config;
-        Contract { restart: RestartContract::Durable, stops_on_disk_error, ..Contract::MINIMAL }
+        let disk_error_exits = &["cannot continue", "*: log is poisoned"];
+        let restart = RestartContract::Durable;
+        Contract { restart, stops_on_disk_error, disk_error_exits, ..Contract::MINIMAL }
     }
 
     fn boot(config: &Config, boot: BootContext, effects: &Effects<()>) -> Result<Self, Halt> {
@@ -147,28 +149,64 @@ fn contract_decides_whether_stopping_on_a_disk_error_is_a_violation() {
     }
 }
 
-#[test]
-fn disk_error_does_not_exempt_an_unrelated_panic_or_a_later_halt() {
+/// Runs a node whose disk is full for a moment, and which then has `duration` left.
+fn run_with_full_disk(hook: Hook, duration: &str) -> SimulationReport {
     let fault = "[{ disk = { at = '50ms', for = '20ms', node = 'n1', what = 'full', room = 0 } }]";
-    let panics: Hook = |effects| assert!(effects.disk().append("wal", b"x").is_ok(), "bad index");
+    simulation(true, hook).set("limits.duration", duration).set("fault", fault).run(0).unwrap()
+}
+
+fn halt_if_append_fails(effects: &Effects<()>, message: &str) {
+    if effects.disk().append("wal", b"x").is_err() {
+        effects.halt(Halt::library_error(&message));
+    }
+}
+
+#[test]
+fn stop_that_does_not_name_the_disk_error_fails_with_the_declaration_that_would_exempt_it() {
+    let panics: Hook = |effects| assert!(effects.disk().append("wal", b"x").is_ok(), "bad index 7");
+    let halts: Hook = |effects| halt_if_append_fails(effects, "bad index 7");
+
+    for (hook, expected) in [(panics, "sut/panic"), (halts, "sut/halt#library")] {
+        let report = run_with_full_disk(hook, "1s");
+        assert!(signatures(&report)[0].starts_with(expected), "{:?}", signatures(&report));
+        assert_eq!(report.applied_exemptions(), []);
+
+        let declaration = report.violations()[0].remarks[0].lines().last().unwrap();
+        assert!(declaration.starts_with(r#"disk_error_exits: ["cannot continue", "*: log"#));
+        assert!(declaration.ends_with(r#"bad index"]"#), "{declaration}");
+    }
+}
+
+#[test]
+fn declared_stop_is_exempt_just_after_a_disk_error() {
+    let panics: Hook =
+        |effects| assert!(effects.disk().append("wal", b"x").is_ok(), "log is poisoned");
+    let halts: Hook = |effects| halt_if_append_fails(effects, "cannot continue");
+
+    for hook in [panics, halts] {
+        let report = run_with_full_disk(hook, "200ms");
+        assert!(!signatures(&report).iter().any(|sig| sig.starts_with("sut/")), "{report}");
+        assert_eq!(report.applied_exemptions()[0].exemption.name(), "disk-error-exit");
+    }
+}
+
+#[test]
+fn declared_stop_fails_long_after_a_disk_error() {
     let halts_later: Hook = |effects| {
         let disk = effects.disk();
-        if disk.append("wal", b"x").is_err() {
-            _ = disk.append("failed", b"");
-        } else if disk.len("failed").unwrap().is_some() {
-            disk.append("failed", b"x").unwrap();
-        }
-        if disk.len("failed").unwrap() > Some(20) {
-            effects.halt(Halt::library_error(&"bad index"));
+        _ = disk.append("wal", b"x");
+        if disk.len("wal").unwrap() > Some(2_000) {
+            effects.halt(Halt::library_error(&"cannot continue"));
         }
     };
 
-    for (hook, expected) in [(panics, "sut/panic"), (halts_later, "sut/halt#library")] {
-        let simulation = simulation(true, hook).set("limits.duration", "1s");
-        let report = simulation.set("fault", fault).run(0).unwrap();
-        assert!(signatures(&report)[0].starts_with(expected), "{:?}", signatures(&report));
-        assert_eq!(report.applied_exemptions(), []);
-    }
+    let report = run_with_full_disk(halts_later, "60s");
+    let halt = &report.violations()[0];
+    assert_eq!(halt.signature.to_string(), "sut/halt#library");
+    assert_eq!(halt.remarks, [""; 0]);
+
+    let has_failed = |kind: &EventKind| matches!(kind, EventKind::Disk { error: Some(_), .. });
+    assert!(report.events().iter().any(|event| has_failed(&event.kind)));
 }
 
 #[test]

@@ -73,8 +73,6 @@ pub struct ExitContext {
     pub stops_on_disk_error: bool,
     /// Whether the process has received a disk error.
     pub has_disk_error: bool,
-    /// The time since its latest disk error, unless it has gone back to work.
-    pub disk_error_age: Option<Nanos>,
     /// Whether the node has damage whose reads the simulator doesn't see.
     pub has_untracked_damage: bool,
     /// Whether the node may have read damage since it last worked.
@@ -107,7 +105,6 @@ pub fn judge(exit: ExitFacts, context: ExitContext) -> Judgment {
     let process = exit.process.unwrap_or_default();
     let ProcessFacts { status, is_declared, claims_removal, has_exception, .. } = process;
     let is_named = context.has_disk_error && exit.names_disk_error;
-    let is_prompt = context.disk_error_age.is_some_and(|age| age <= MAX_SHUTDOWN_TIME);
     let ExitContext { stops_on_disk_error, is_exposed_to_damage, .. } = context;
 
     match (exit.reason, process.stage) {
@@ -148,12 +145,6 @@ pub fn judge(exit: ExitFacts, context: ExitContext) -> Judgment {
         }
         (Exited | Aborted, _) if is_declared => Exempt(DeclaredExit),
 
-        // A library's node that halts soon after a disk error needs no message.
-        (Exited, _) if is_prompt && !is_process => Exempt(DiskErrorExit),
-        (Corrupt | Inconsistent | Library, _) if is_prompt && stops_on_disk_error => {
-            Exempt(DiskErrorExit)
-        }
-
         // A node may blame its files long after its start. For a server, even a crash is better
         // than serving damaged data.
         (Corrupt | DiskFailed, _) if context.has_untracked_damage => Exempt(DamagedExit),
@@ -179,8 +170,8 @@ mod tests {
         (Hung, "process", Failed),
         (OutOfMemory, "process", Failed),
         (Hung, "", Failed),
-        (Hung, "process exposed declared recent-error named", Failed),
-        (ProtocolError, "stops recent-error named exposed", Failed),
+        (Hung, "process exposed declared error named", Failed),
+        (ProtocolError, "stops error named exposed", Failed),
         // Children
         (Exited, "process child 1", Finished),
         (Exited, "process supervised 0", Failed),
@@ -215,29 +206,29 @@ mod tests {
         (Exited, "process may-stop 0", Failed),
         (Exited, "process stopping 1", Failed),
         (Exited, "process stopping 1 declared", Exempt(DeclaredExit)),
-        (Exited, "process stopping 1 old-error named", Exempt(DiskErrorExit)),
+        (Exited, "process stopping 1 error named", Exempt(DiskErrorExit)),
         (Aborted, "process stopping 1", Failed),
         // Joins and declared exits
         (Exited, "process joining", Exempt(JoinRetry)),
         (Aborted, "process joining", Failed),
         (Aborted, "process joining declared", Exempt(JoinRetry)),
-        (Aborted, "process joining stops old-error named", Exempt(DiskErrorExit)),
+        (Aborted, "process joining stops error named", Exempt(DiskErrorExit)),
         (Aborted, "process declared", Exempt(DeclaredExit)),
         (Crashed, "process joining declared", Failed),
         (Declared, "", Failed),
         // Disk errors
-        (DiskFailed, "old-error", Exempt(DiskErrorExit)),
+        (DiskFailed, "error", Exempt(DiskErrorExit)),
         (DiskFailed, "named", Failed),
-        (Exited, "recent-error", Exempt(DiskErrorExit)),
-        (Exited, "process recent-error", Failed),
-        (Exited, "old-error named", Exempt(DiskErrorExit)),
-        (Exited, "old-error", Failed),
+        (Exited, "process error", Failed),
+        (Exited, "error named", Exempt(DiskErrorExit)),
+        (Exited, "error", Failed),
         (Exited, "named", Failed),
-        (Library, "stops recent-error", Exempt(DiskErrorExit)),
-        (Library, "recent-error named", Failed),
-        (Aborted, "stops old-error named", Exempt(DiskErrorExit)),
-        (Aborted, "stops recent-error", Failed),
-        (Crashed, "process stops recent-error named", Failed),
+        (Library, "stops error named", Exempt(DiskErrorExit)),
+        (Library, "stops error", Failed),
+        (Library, "error named", Failed),
+        (Aborted, "stops error named", Exempt(DiskErrorExit)),
+        (Aborted, "stops error", Failed),
+        (Crashed, "process stops error named", Failed),
         // Exceptions
         (Exited, "process exception child 1", Failed),
         (Exited, "process exception child 1 declared", Exempt(DeclaredExit)),
@@ -272,15 +263,13 @@ mod tests {
                 "may-be-joining" => context.may_be_joining = true,
                 "returning" => context.is_returning = true,
                 "stops" => context.stops_on_disk_error = true,
-                "recent-error" => context.disk_error_age = Some(MAX_SHUTDOWN_TIME),
-                "old-error" => context.disk_error_age = Some(MAX_SHUTDOWN_TIME + 1),
+                "error" => context.has_disk_error = true,
                 "untracked" => context.has_untracked_damage = true,
                 "exposed" => context.is_exposed_to_damage = true,
                 status => process.status = status.parse().unwrap(),
             }
         }
 
-        context.has_disk_error = context.disk_error_age.is_some();
         exit.process = facts.starts_with("process").then_some(process);
         judge(exit, context)
     }

@@ -294,7 +294,7 @@ events! {
             summary: CowStr = NonEmptyText,
             /// The exit status and the output that explains it, or the response.
             detail: Box<str> = ErrorText,
-            /// Squall's advice on a server's exit, in case it is a violation.
+            /// Squall's advice on a node's exit, in case it is a violation.
             remarks: Vec<String> = Remarks,
         },
         /// An attempt of an operation is passed to a server, as an HTTP request or as a line for the

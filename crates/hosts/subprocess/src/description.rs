@@ -114,6 +114,8 @@ pub(crate) struct JsonDescription {
     raft_events: Option<Vec<JsonEventKind>>,
     /// The methods whose calls the nodes report with `storage_call`.
     storage_methods: Option<Vec<String>>,
+    /// The messages with which a node halts as `exited` for a disk error, if they don't name it.
+    disk_error_exits: Option<Vec<String>>,
     /// The legal variations of Raft that the system may exhibit, such as `early-vote-requests`. The
     /// default is all but `half-quorum-commits`.
     variations: Option<Vec<String>>,
@@ -293,6 +295,10 @@ fn check_unique<'a>(what: &str, mut names: impl Iterator<Item = &'a str>) -> Res
     }
 }
 
+fn leak_all(texts: Vec<String>) -> &'static [&'static str] {
+    Vec::from_iter(texts.into_iter().map(|text| &*text.leak())).leak()
+}
+
 impl JsonDescription {
     fn take_contract(&mut self) -> Result<Contract, String> {
         let link = match self.links {
@@ -320,7 +326,6 @@ impl JsonDescription {
 
         let prefix = |text: Option<String>, default| text.map_or(default, |text| &*text.leak());
         let events = self.raft_events.take().into_iter().flatten();
-        let rules = self.disabled_rules.take().into_iter().flatten();
         Ok(Contract {
             link: LinkContract {
                 // The bytes of a message are Squall's JSON, which the node doesn't decode itself.
@@ -336,11 +341,8 @@ impl JsonDescription {
             max_value_bytes: self.max_value_bytes,
             values: self.values.map_or(ValueAlphabet::Plain, |word| word.0),
             raft_events: events.map(RaftEventKind::from).collect(),
-            storage_methods: methods
-                .into_iter()
-                .map(|name| &*name.leak())
-                .collect::<Vec<_>>()
-                .leak(),
+            storage_methods: leak_all(methods),
+            disk_error_exits: leak_all(self.disk_error_exits.take().unwrap_or_default()),
             min_voters,
             files: FilePrefixes {
                 log: prefix(self.log_prefix.take(), FilePrefixes::DEFAULT.log),
@@ -348,7 +350,7 @@ impl JsonDescription {
             },
             settings: self.take_settings()?,
             variations: self.variations()?,
-            disabled_rules: rules.map(|rule| &*rule.leak()).collect::<Vec<_>>().leak(),
+            disabled_rules: leak_all(self.disabled_rules.take().unwrap_or_default()),
             ..Contract::MINIMAL
         })
     }

@@ -33,10 +33,15 @@ pub struct Contract {
     /// Whether a node may respond to a disk error by panicking or exiting, as most applications do.
     ///
     /// If true, such a stop counts as [`crate::HaltReason::DiskFailed`], and the node is restarted.
-    /// The message of a panic must [name the error](crate::DiskError::is_named_in), and so must that
-    /// of a halt that doesn't follow the error promptly. If false, the node must report that reason
-    /// itself.
+    /// Its message must [name the error](crate::DiskError::is_named_in), or be listed in
+    /// [`disk_error_exits`](Self::disk_error_exits). If false, the node must halt as
+    /// [`DiskFailed`](crate::HaltReason::DiskFailed) or [`Exited`](crate::HaltReason::Exited).
     pub stops_on_disk_error: bool,
+    /// The messages with which a node stops for a disk error, if they don't name it.
+    ///
+    /// Each counts as naming the error for 5 s after it, and is a failure at any other time. List a
+    /// message only if nothing but a failing disk causes it. The failure prints the text to add.
+    pub disk_error_exits: &'static [&'static str],
     /// Whether a node may stay out of service after a disk error, until an operator restarts it.
     pub restart_after_disk_error: bool,
     /// Whether a node that was removed from the cluster can be added again, with its old disk.
@@ -293,6 +298,7 @@ impl Contract {
         restart: RestartContract::Volatile,
         crash_model: CrashModel::Minimal,
         stops_on_disk_error: false,
+        disk_error_exits: &[],
         restart_after_disk_error: false,
         allows_rejoining: true,
         allows_demotion: true,

@@ -37,18 +37,6 @@ pub fn endless_spin(node: NodeId, function: &str) -> Violation {
     }
 }
 
-/// Reports a panic, which is always a violation.
-pub(crate) fn report_panic(
-    seq: u64,
-    node: NodeId,
-    panic: &PanicInfo,
-    violations: &mut ViolationLog,
-) {
-    let message = format!("n{node} panicked{}: {}", panic.location_suffix(), panic.message);
-    let found = Violation::new(Kind::Panic, message).with_location(&panic.place);
-    violations.add(found.with_events(&[(node, seq)]));
-}
-
 /// Returns the violation for the death of a server's thread.
 pub(crate) fn thread_panic(seq: u64, node: NodeId, summary: &str, detail: &str) -> Violation {
     let found = Violation::new(Kind::Panic, format!("a thread of n{node} died: {detail}"));
@@ -155,6 +143,14 @@ impl HaltCheck {
     /// Returns whether a fault may have asked `node` to stop.
     pub(crate) fn is_asked_to_stop(&self, node: NodeId) -> bool {
         self.asked_to_stop.contains(node)
+    }
+
+    /// Returns the violation for a panic, which has no exemption once it is recorded.
+    pub(crate) fn panic(&self, seq: u64, node: NodeId, panic: &PanicInfo) -> Violation {
+        let message = format!("n{node} panicked{}: {}", panic.location_suffix(), panic.message);
+        let mut found = Violation::new(Kind::Panic, message).with_location(&panic.place);
+        found.remarks.extend(self.exits.get(&node).iter().flat_map(|exit| exit.remarks.clone()));
+        found.with_events(&[(node, seq)])
     }
 
     /// Reports a halt as a violation, unless it has been exempted or the `context` justifies it.

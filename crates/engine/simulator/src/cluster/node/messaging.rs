@@ -4,7 +4,6 @@
 use std::hint::cold_path;
 
 use squall_environment::NetworkOptions;
-use squall_history::OpId;
 use squall_system::panics::catch_panic;
 use squall_system::{Input, NodeId, Refusal, Reply, Request, RequestId};
 
@@ -38,15 +37,6 @@ impl SimNode {
 
     pub(super) fn reply(&mut self, world: &mut World<'_>, request: RequestId, reply: Reply) {
         self.durability.record_output();
-        if matches!(reply, Reply::Ok { .. })
-            && let Some(write) =
-                self.unanswered.iter().find(|open| open.id == request && open.is_write)
-            // A workload's call may be read-only, as a watch is.
-            && !OpId::from_request_id(request).is_from_workload()
-        {
-            self.storage.troubles.record_acknowledged_write(write.accepted_at);
-        }
-
         self.unanswered.retain(|open| open.id != request);
         world.reply(self.id, request, reply, self.cause);
     }
