@@ -3,6 +3,7 @@
 use std::pin::{Pin, pin};
 use std::process::ExitCode;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::Duration;
 
@@ -27,7 +28,8 @@ use crate::shared::{DriverEvent, MAILBOX_EVENTS, SharedState};
 /// Exit code: the node halted because of a disk failure, corruption, inconsistency or Raft library
 /// error.
 const HALTED: u8 = 1;
-/// Exit code: an argument, file or address is invalid.
+/// Exit code: an argument, file or address is invalid, or the leader contradicts the node's data.
+/// A supervisor must not restart the node.
 const BAD_INPUT: u8 = 2;
 /// Exit code: the driver panicked.
 const PANICKED: u8 = 101;
@@ -149,7 +151,7 @@ fn check_bootstrap_flags(args: &ServeArgs, meta: &DirMetadata) -> Result<(), Str
     let id = args.id;
     Err(format!(
         "the data directory is empty\n\
-         If node {id} has never run, initialize the directory once, and start it again:\n  \
+         If node {id} has never run, run it once as the same user with --bootstrap added:\n  \
            {command} --bootstrap\n\
          If it has run before, check the path and that its volume is mounted. If its data\n\
          is lost, remove it, add the machine under an unused id, and bootstrap and start\n\
@@ -345,7 +347,7 @@ fn halt_code(shared: &SharedState, Halt { reason, detail }: Halt) -> ExitCode {
         | HaltReason::Declared
         | HaltReason::Unsupported => {
             slog::crit!(shared.log, "the node halted ({}): {detail}", reason.name());
-            ExitCode::from(HALTED)
+            ExitCode::from(if shared.is_contradicted.load(Relaxed) { BAD_INPUT } else { HALTED })
         }
     }
 }

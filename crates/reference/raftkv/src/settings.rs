@@ -65,8 +65,10 @@ impl ServerSettings {
         };
 
         let access = Credentials::read(&args.access, args.host)?;
-        let token =
-            args.token_file.as_ref().map(|path| credentials::read_token("--token-file", path));
+
+        // Bootstrapping opens no port, and a supervisor may only provide the token to the service.
+        let token_file = args.token_file.as_ref().filter(|_| !args.bootstrap);
+        let token = token_file.map(|path| credentials::read_token("--token-file", path));
 
         let client_address = SocketAddr::new(args.host, args.port);
         let client_url = match &args.client_url {
@@ -96,7 +98,7 @@ impl ServerSettings {
             access,
             token: token.transpose()?.unwrap_or_default(),
             has_tls: args.tls_cert.is_some(),
-            insecure_peers: args.insecure_peers,
+            insecure_peers: args.insecure_peers || args.bootstrap,
             compat: args.compat,
             config: config(args)?,
             state_bytes_max: args.state_bytes_max,

@@ -143,6 +143,8 @@ pub(crate) struct SharedState {
     pub(crate) last_term: AtomicU64,
     /// The total size of all keys and values.
     pub(crate) state_bytes: AtomicU64,
+    /// Whether the leader's log has contradicted a committed entry, so that a restart could destroy data.
+    pub(crate) is_contradicted: AtomicBool,
     address_book: Mutex<AddressBook>,
     /// A signal that fires once, when the address book has been loaded from the recovered state.
     pub(crate) members_known: Notify,
@@ -188,6 +190,7 @@ impl SharedState {
             raft_status: Mutex::default(),
             last_term: AtomicU64::default(),
             state_bytes: AtomicU64::default(),
+            is_contradicted: AtomicBool::default(),
             address_book: Mutex::new(book),
             members_known: Notify::new(),
             book_version: watch::Sender::new(0),

@@ -574,11 +574,13 @@ impl Driver {
     /// committed. The data directory stays usable, because it isn't the one that has lost data.
     fn halt_if_contradicted(&mut self, leader: NodeId, message: &RaftMessage) {
         let Some(index) = self.node.contradicted_index(message) else { return };
+        self.shared.is_contradicted.store(true, Relaxed);
+
         let detail = format!(
             "the log of the leader, node {leader}, contradicts entry {index}, which this node has \
-             committed. This happens if a member is restored from a copy. Keep {}, because it \
-             may hold the only copy of some writes. To read them, remove this node from the \
-             cluster, and run it once with --force-new-cluster",
+             committed. This happens if a member is restored from a copy. Don't start this node \
+             again, because the leader would overwrite {}, which may hold the only copy of some \
+             writes. To read them, see \"A member restored from a copy\" in raftkv's README",
             self.shared.settings.data_dir.display()
         );
         self.halt = Some(Halt { reason: HaltReason::Inconsistent, detail });

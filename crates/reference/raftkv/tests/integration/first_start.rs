@@ -4,7 +4,7 @@ use std::fs;
 use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
-use crate::support::{Cluster, Node, eventually, free_port};
+use crate::support::{Cluster, Node, RAFTKV_BIN, TempDir, eventually, free_port};
 
 /// Waits until `node` refuses requests with a reason that contains `text`.
 fn wait_for_refusal(node: &Node, text: &str) {
@@ -32,6 +32,14 @@ fn empty_directory_is_refused_with_the_command_that_initializes_it() {
     assert_eq!(fs::metadata(&node.directory).unwrap().permissions().mode() & 0o777, 0o700);
     node.start_with(&["--require-bootstrap"]);
     node.wait_for_leader();
+}
+
+#[test]
+fn bootstrap_needs_no_token() {
+    let dir = TempDir::new();
+    let mut bootstrap = Command::new(RAFTKV_BIN);
+    bootstrap.args(["--bootstrap", "--cluster=http://192.0.2.1:9021", "--token-file=absent"]);
+    assert!(bootstrap.current_dir(dir.path()).output().unwrap().status.success());
 }
 
 #[test]

@@ -259,10 +259,10 @@ fn writes_that_a_restored_member_has_forgotten_are_salvaged() {
     });
 
     shell.start(1);
-    assert_eq!(shell.try_run("wait $N1").0, 1);
+    assert_eq!(shell.try_run("wait $N1").0, 2);
     assert!(shell.read("log").contains("may hold the only copy of some writes"));
     assert!(shell.read("raftexample-1/raftkv").contains(r#""state":"Usable""#));
 
     shell.follow("A member restored from a copy");
-    shell.check("curl -s http://127.0.0.1:12380/forgotten", "value");
+    shell.check("curl -s http://127.0.0.1:42380/forgotten", "value");
 }
