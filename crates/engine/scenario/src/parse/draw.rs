@@ -221,7 +221,15 @@ fn validate_choices(reader: &mut Reader, root: &Node, stem: &str, lines: &ValueL
         belong in the same entry";
 
     let has_other_tables = root.get("draw").is_some_and(|tables| tables.items().len() > 1);
+    let mut checked = Vec::new();
     for nth in 0..lines[0].1.len() {
+        // A list repeats a value to make it likelier.
+        let choice = Vec::from_iter(lines.iter().map(|(_, values)| json(&values[nth].value)));
+        if checked.contains(&choice) {
+            continue;
+        }
+        checked.push(choice);
+
         let mut tree = affected_by(lines, root);
         let mut scratch = Reader::new();
         for (key, values) in lines {
