@@ -498,7 +498,8 @@ fn workflow_of_a_rust_project_sweeps_with_its_optimized_profile() {
 
         let sweep = workflow.lines().find(|line| line.contains("--budget 2h")).unwrap();
         let name = sweep.split(' ').skip_while(|word| *word != "--profile").nth(1).unwrap();
-        let profile = format!("[profile.{name}]\ninherits = \"test\"\nopt-level = 2\n");
+        let profile =
+            format!("[profile.{name}]\ninherits = \"dev\"\ndebug = false\nopt-level = 2\n");
         assert!(manifest.contains(&profile), "{manifest}");
     }
 }
