@@ -219,7 +219,7 @@ impl Case {
         Case {
             title,
             required_checks: Vec::new(),
-            needs: derive_needs(&scenario, None),
+            needs: derive_needs(&scenario, None, None),
             scenario,
             seed,
             origin: None,

@@ -83,7 +83,9 @@ impl Expectation {
 /// A write that a key has lost shows as a stale read or as a lost update, depending only on the next
 /// operation. A scenario that provokes one therefore needn't list them all. A table's rows have no such
 /// operations, so a signature with a location only stands for itself.
-pub(crate) fn may_show_as(failure: &SignaturePattern, signature: &Signature) -> bool {
+#[doc(hidden)]
+#[must_use]
+pub fn may_show_as(failure: &SignaturePattern, signature: &Signature) -> bool {
     let is_about_keys =
         failure.location().is_none() && signature.kind() == signature.detailed_kind();
     failure.matches(signature) || is_about_keys && failure.same_failure().matches(signature)

@@ -29,7 +29,7 @@ squall_system::named! {
         Program = "programs",
         /// A line that a server's description forbids.
         Line = "lines",
-        /// A table in a server's state, or a field of one.
+        /// A table in a server's state, a field of one, or `TABLE.*` for any row.
         Table = "tables",
         /// An assertion that the workload evaluates, or the name of a server's forbidden line.
         Assertion = "assertions",
@@ -79,6 +79,22 @@ impl Needs {
 
     /// The names of all programs.
     pub const PROGRAMS: [&'static str; 2] = [Self::WORKLOAD, "check"];
+
+    /// Returns the tables and fields in which the bug of `expect` has shown. To lose a row, a table must
+    /// have had one.
+    #[must_use]
+    pub fn tables_of(expect: &Expectation) -> Vec<Feature> {
+        let mut tables = Vec::new();
+        for bug in &expect.signatures {
+            if let Some(name) = bug.location().filter(|name| !name.contains('*'))
+                && let Some(CheckId::Convergence | CheckId::Durability) = bug.checks().next()
+            {
+                let rows = if bug.kind() == "row-lost" { ".*" } else { "" };
+                tables.push(FeatureKind::Table.of(format!("{name}{rows}")));
+            }
+        }
+        tables
+    }
 
     /// Parses the table.
     pub(crate) fn read(reader: &mut Reader, node: &Node) -> Option<Needs> {

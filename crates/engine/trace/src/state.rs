@@ -113,6 +113,9 @@ pub fn names(tables: &Map<String, Value>) -> BTreeSet<String> {
     let mut names = BTreeSet::new();
     for (table, contents) in tables {
         names.insert(table.clone());
+        if !contents.as_object().is_some_and(Map::is_empty) {
+            names.insert(format!("{table}.*"));
+        }
 
         let rows = contents.as_object().into_iter().flat_map(Map::values);
         for field in BTreeSet::from_iter(rows.filter_map(Value::as_object).flat_map(Map::keys)) {

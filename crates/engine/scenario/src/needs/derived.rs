@@ -12,10 +12,17 @@ use crate::scenario::Scenario;
 
 /// Returns the needs that follow from the `scenario` of a case, for lack of a record of its failing
 /// runs. `unsupported` has the names of everything that its system didn't support, if they are known.
-pub(crate) fn derive_needs(scenario: &Scenario, unsupported: Option<&BTreeSet<String>>) -> Needs {
+///
+/// The formats before 1.7 only say in the stored wording which program has failed, so their migration
+/// passes that as `old_wording`.
+pub(crate) fn derive_needs(
+    scenario: &Scenario,
+    unsupported: Option<&BTreeSet<String>>,
+    old_wording: Option<&Wording>,
+) -> Needs {
     let expect = &scenario.expect;
-    let wording = expect.wording.as_ref().map(Wording::as_str);
-    let mut features = BTreeSet::new();
+    let wording = old_wording.map(Wording::as_str);
+    let mut features = BTreeSet::from_iter(Needs::tables_of(expect));
 
     let has_workload_failed = wording.is_some_and(|text| text.starts_with("the workload failed"));
     if scenario.workload.has_external_clients() || has_workload_failed {
@@ -29,15 +36,11 @@ pub(crate) fn derive_needs(scenario: &Scenario, unsupported: Option<&BTreeSet<St
         };
         features.extend(events.iter().map(|kind| FeatureKind::Event.of(kind.name())));
 
-        let Some(location) = bug.location().filter(|name| !name.contains('*')) else { continue };
-        match bug.checks().next() {
-            Some(CheckId::Convergence | CheckId::Durability) => {
-                features.insert(FeatureKind::Table.of(location));
-            }
-            Some(CheckId::Sut) if bug.kind() == "assertion" && is_server(scenario) => {
-                features.extend(sources_of_assertion(location, wording));
-            }
-            _ => {}
+        if let Some(name) = bug.location().filter(|name| !name.contains('*'))
+            && bug.kind() == "assertion"
+            && is_server(scenario)
+        {
+            features.extend(sources_of_assertion(name, wording));
         }
     }
 

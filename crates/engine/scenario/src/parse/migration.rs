@@ -69,7 +69,8 @@ pub(super) fn complete_record(case: &mut Case, reader: &mut Reader, root: &Node)
         case.needs.features.extend(assertion.or(key));
     }
 
-    let mut derived = derive_needs(&case.scenario, unsupported.as_ref());
+    let old_wording = case.scenario.expect.wording.as_ref().filter(|_| is_old);
+    let mut derived = derive_needs(&case.scenario, unsupported.as_ref(), old_wording);
     if unsupported.is_none() && case.full_run.is_none() && !case.scenario.limits.stop_on_violation {
         // A case that wasn't shrunk may list faults that its system has never supported. But nearly
         // every system can restart its nodes.

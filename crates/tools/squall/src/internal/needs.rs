@@ -144,7 +144,7 @@ pub(crate) struct Observations {
     failures: u64,
     /// The bug's assertion, if any run has evaluated it, and the line that has failed it.
     assertion: BTreeSet<Feature>,
-    /// The features of each run without any violation.
+    /// The features of each complete run whose only violations are known ones.
     passes: Vec<BTreeSet<Feature>>,
 }
 
@@ -161,7 +161,10 @@ impl Observations {
         self.failures += u64::from(has_bug);
         if !has_bug {
             features.retain(|feature| feature.kind == FeatureKind::Coverage);
-            self.passes.extend(report.verdict.violations().is_empty().then_some(features));
+            let mut violations = report.verdict.violations().iter();
+            if report.has_reached_end && violations.all(|found| found.status.known_as().is_some()) {
+                self.passes.push(features);
+            }
         } else if let Some(common) = &mut self.common {
             common.retain(|feature| features.contains(feature));
         } else {
@@ -178,6 +181,7 @@ impl Observations {
         const MAX_KEYS: usize = 8;
 
         let mut features = self.common?;
+        let own_tables = Needs::tables_of(&case.scenario.expect);
         let mut keys = 0;
         features.retain(|feature| match feature.kind {
             FeatureKind::Event | FeatureKind::Line => true,
@@ -185,10 +189,8 @@ impl Observations {
                 feature.name == Needs::WORKLOAD
                     || locations(case).any(|name| name.starts_with(&feature.name))
             }
-            // Fields come and go, so only the bug's own is needed.
-            FeatureKind::Table => {
-                !feature.name.contains('.') || locations(case).any(|name| name == feature.name)
-            }
+            // Fields and rows come and go, so only the bug's own are needed.
+            FeatureKind::Table => !feature.name.contains('.') || own_tables.contains(feature),
             FeatureKind::Assertion => false,
             // Keys identify a workload whose failure has no assertion. Those of a few runs may be random.
             FeatureKind::Key => {

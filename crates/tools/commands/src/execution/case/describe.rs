@@ -50,9 +50,9 @@ pub(crate) fn describe_untested(case: &Case, result: &CaseResult) -> String {
     };
     let remedy = match &case.failure_rate {
         Some(rate) if guard::is_usable(rate) => format!("verify it with {limit}"),
-        _ if case.scenario.expect.must_fail => format!(
-            "if the bug is still open, find a seed that has it with `corpus update` and {limit}"
-        ),
+        _ if case.scenario.expect.must_fail => {
+            format!("if the bug is still open, `corpus add` and then verify the case with {limit}")
+        }
         _ => format!("put the bug back, and `corpus add` the case with {limit}"),
     };
     format!("{headline}; {remedy}")

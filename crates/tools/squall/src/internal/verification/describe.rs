@@ -90,7 +90,7 @@ pub(super) fn notes(
         }
         Outcome::MixedRate => notes.push(
             "if no other failure occurred when you saved the case, set `mixed = false` in its \
-             `failure-rate`; otherwise, put the bug back, and `corpus add` the case with --max-events"
+             `failure-rate`; otherwise, put the bug back, and `corpus add` the case with --max-events 8M"
                 .to_owned(),
         ),
         Outcome::Inconclusive(_) | Outcome::BlindGuard(_) | Outcome::NoEvidence(_) => {
@@ -195,7 +195,9 @@ impl fmt::Display for Blindness {
             Blindness::OtherSymptom(signature) => {
                 write!(f, "{signature} may have taken its place; if so, save the case again")
             }
-            Blindness::EarlyEnd(name) => write!(f, "the known failure `{name}` ends the run early"),
+            Blindness::EarlyEnd(name) => {
+                write!(f, "the known failure `{name}` comes first, and may hide it")
+            }
             Blindness::Untested(check, why) => {
                 write!(f, "the check `{}` was not tested ({why})", check.name())
             }

@@ -5,7 +5,7 @@
 //! something that the case [needs](squall_scenario::needs), if a known failure has ended it early, or if
 //! an exemption has excused the failure. Such a seed is *blind*.
 
-use squall_scenario::{Case, Feature, FeatureKind, Needs, Requirement};
+use squall_scenario::{Case, Feature, FeatureKind, Needs, Requirement, may_show_as};
 use squall_simulator::RunReport;
 use squall_trace::{
     CheckId, Exemption, FaultKind, Inconclusive, Signature, SignaturePattern, Status, Verdict,
@@ -53,11 +53,11 @@ pub enum Blindness {
     Inconclusive(Inconclusive),
     /// The bug's signature has occurred, but this exemption has excused it.
     Exempt(Exemption),
-    /// This known failure has the identity of the bug, or has stopped a node under its signature.
+    /// This known failure has the identity of the bug, or has taken its place in the saved seed.
     Disguise(String),
     /// The seed has this failure, which a case that must fail allows as another symptom of its bug.
     OtherSymptom(Signature),
-    /// This known failure has ended the run early.
+    /// This known failure has ended the run, a node or the check of a key before the bug could show.
     EarlyEnd(String),
     /// The bug's check had nothing to examine, for this reason.
     Untested(CheckId, &'static str),
@@ -133,7 +133,7 @@ fn blindness(case: &Case, run: &PlannedRun, report: &RunReport) -> Option<Blindn
     // A failure that may be the bug is named first, because it may be the cause of whatever else went wrong.
     let signatures = &case.scenario.expect.signatures;
     let violations = report.verdict.violations();
-    if let Some(reason) = violations.iter().find_map(|found| disguise(case, report, found)) {
+    if let Some(reason) = violations.iter().find_map(|found| disguise(case, run, report, found)) {
         return Some(reason);
     }
     for applied in &report.applied_exemptions {
@@ -158,10 +158,8 @@ fn blindness(case: &Case, run: &PlannedRun, report: &RunReport) -> Option<Blindn
     if let Verdict::Inconclusive(why) = &report.verdict {
         return Some(Blindness::Inconclusive(why.clone()));
     }
-    if !signatures.is_empty()
-        && !report.has_reached_end
-        && let Some(name) = violations.iter().find_map(|found| found.status.known_as())
-    {
+    let mut obstacles = violations.iter().filter(|found| preempts_bug(case, report, found));
+    if let Some(name) = obstacles.find_map(|found| found.status.known_as()) {
         return Some(Blindness::EarlyEnd(name.to_owned()));
     }
 
@@ -180,18 +178,33 @@ fn blindness(case: &Case, run: &PlannedRun, report: &RunReport) -> Option<Blindn
 }
 
 /// Returns a reason if a tolerated `violation` in `report` may be the bug of `case` in disguise.
-fn disguise(case: &Case, report: &RunReport, violation: &Violation) -> Option<Blindness> {
+fn disguise(
+    case: &Case,
+    run: &PlannedRun,
+    report: &RunReport,
+    violation: &Violation,
+) -> Option<Blindness> {
     let Status::Known(name) = &violation.status else {
         return Some(Blindness::OtherSymptom(violation.signature.clone()));
     };
 
-    // A failure with another wording leaves the bug its chance, unless it stops the node.
+    // An edit may have reworded the bug's message. That is only likely in the seed which used to have it.
     let mut bugs = case.scenario.expect.signatures.iter();
-    let has_signature = bugs.any(|bug| bug.matches(&violation.signature));
-    let has_stopped =
-        !report.has_reached_end || matches!(violation.signature.kind(), "halt" | "panic" | "hung");
-    let may_be_bug = is_bug(case, report, violation) || has_signature && has_stopped;
-    may_be_bug.then(|| Blindness::Disguise(name.clone()))
+    let may_be_reworded = run.plan.seed == case.seed
+        && bugs.any(|bug| bug.matches(&violation.signature))
+        && preempts_bug(case, report, violation);
+    (may_be_reworded || is_bug(case, report, violation)).then(|| Blindness::Disguise(name.clone()))
+}
+
+/// Returns `true` if another `violation` may have left the bug of `case` no chance to show.
+///
+/// That is so if it ends the run, or stops a node under the bug's signature. An anomaly of a key does it
+/// too, because only the first anomaly of each key is reported.
+fn preempts_bug(case: &Case, report: &RunReport, Violation { signature, .. }: &Violation) -> bool {
+    let is_final = matches!(signature.kind(), "halt" | "panic" | "hung")
+        || signature.same_failure() != SignaturePattern::from(signature.clone());
+    let mut bugs = case.scenario.expect.signatures.iter();
+    bugs.any(|bug| !report.has_reached_end || is_final && may_show_as(bug, signature))
 }
 
 /// Returns the reason why none of the checks in `bug` could have reported it, if that is so.

@@ -11,8 +11,12 @@ use crate::internal::needs::Observations;
 
 /// Returns a case with this `expect` table and `more` keys.
 fn case(expect: &str, more: &str) -> Case {
+    case_in_format("1.7", expect, more)
+}
+
+fn case_in_format(version: &str, expect: &str, more: &str) -> Case {
     let text = format!(
-        "squall-case = '1.7'\ntitle = 'x'\nseed = 1\nlimits.duration = '100ms'\n\
+        "squall-case = '{version}'\ntitle = 'x'\nseed = 1\nlimits.duration = '100ms'\n\
          expect = {{ {expect} }}\n{more}"
     );
     squall_scenario::parse_case("x.case.toml", &text, &[]).unwrap()
@@ -192,6 +196,31 @@ fn run_with_a_known_failure_counts_unless_that_may_hide_the_bug() {
     }
 }
 
+/// Returns the finding of seed 1 of `case`, if it has a known failure with this `signature`.
+fn finding_beside(case: &Case, signature: &str) -> Finding {
+    let known = Violation { status: Status::Known("other".into()), ..violation(signature, "full") };
+    finding_with(case, |report| report.verdict = Verdict::Fail(vec![known]))
+}
+
+#[test]
+fn known_anomaly_of_a_key_hides_another_anomaly() {
+    let case = case("verdict = 'pass', signatures = ['linearizable/stale-read']", "");
+    let hidden = Finding::Blind(Blindness::EarlyEnd("other".into()));
+    assert_eq!(finding_beside(&case, "linearizable/value-never-written"), hidden);
+    assert_eq!(finding_beside(&case, "durability/row-lost#users"), Finding::Evidence);
+}
+
+#[test]
+fn known_crash_with_another_wording_is_only_suspected_in_the_saved_seed() {
+    let mut case = case("verdict = 'pass', signatures = ['sut/halt'], wording = 'lost'", "");
+    let suspected = Finding::Blind(Blindness::Disguise("other".into()));
+    assert_eq!(finding_beside(&case, "sut/halt"), suspected);
+
+    case.seed = 2;
+    let not_counted = Finding::Blind(Blindness::EarlyEnd("other".into()));
+    assert_eq!(finding_beside(&case, "sut/halt"), not_counted);
+}
+
 #[test]
 fn exemption_only_blinds_a_seed_to_the_failure_that_it_excuses() {
     let exit = AppliedExemption::new(Exemption::DeclaredExit, [1], "");
@@ -216,13 +245,13 @@ fn exemption_only_blinds_a_seed_to_the_failure_that_it_excuses() {
 fn older_case_needs_the_part_of_a_server_that_revealed_its_bug() {
     for (signature, wording, name) in [
         ("convergence/diverged#users.epoch", "", "users.epoch"),
-        ("durability/row-lost#tokens", "", "tokens"),
+        ("durability/row-lost#tokens", "", "tokens.*"),
         ("sut/assertion#check-bad-sum", "a program of the operator failed", "check"),
     ] {
         let expect =
             format!("verdict = 'pass', signatures = ['{signature}'], wording = '{wording}'");
         let finding_if_declared = |name: &str| {
-            finding_with(&case(&expect, "sut = 'server:a.toml'"), |report| {
+            finding_with(&case_in_format("1.6", &expect, "sut = 'server:a.toml'"), |report| {
                 report.tested.extend(
                     [CheckId::Convergence, CheckId::Durability].map(|id| (id.name(), true)),
                 );
@@ -248,7 +277,8 @@ fn pattern_must_match_the_recorded_line_or_else_the_wording() {
         ("", "ERROR code 7", true),
         ("", "log*ERROR", false),
     ] {
-        let case = case(expect, &format!("sut = 'server:a.toml'\n{needs}"));
+        let version = if needs.is_empty() { "1.6" } else { "1.7" };
+        let case = case_in_format(version, expect, &format!("sut = 'server:a.toml'\n{needs}"));
         let found = finding_with(&case, |report| {
             let pieces = pattern.split('*').map(str::to_owned).collect();
             report.declared_locations.insert("error".to_owned());
@@ -274,6 +304,11 @@ fn occurrence_is_needed_only_if_every_failure_and_some_pass_had_it() {
         reach(&mut report, points);
         if has_bug {
             report.verdict = Verdict::Fail(vec![violation("sut/halt", "")]);
+        } else {
+            // A seed counts as a pass although it has an unrelated known failure.
+            let unrelated = violation("durability/row-lost#users", "");
+            let status = Status::Known("other".into());
+            report.verdict = Verdict::Fail(vec![Violation { status, ..unrelated }]);
         }
         observations.add(&case, &run, &report);
     };
