@@ -11,7 +11,7 @@ use squall_trace::{FaultKind, Wording};
 
 use crate::Sut;
 use crate::internal::planned_run::PlannedRun;
-use crate::internal::verification::{has_bug, is_bug};
+use crate::internal::verification::{has_bug, is_bug, obstacles};
 
 /// The name under which the power failure at the end of a run is unsupported.
 pub(crate) const FINAL_POWER_FAILURE: &str = "limits.final-power-failure";
@@ -144,7 +144,7 @@ pub(crate) struct Observations {
     failures: u64,
     /// The bug's assertion, if any run has evaluated it, and the line that has failed it.
     assertion: BTreeSet<Feature>,
-    /// The features of each complete run whose only violations are known ones.
+    /// The features of each run that could have had the bug, and didn't.
     passes: Vec<BTreeSet<Feature>>,
 }
 
@@ -161,10 +161,7 @@ impl Observations {
         self.failures += u64::from(has_bug);
         if !has_bug {
             features.retain(|feature| feature.kind == FeatureKind::Coverage);
-            let mut violations = report.verdict.violations().iter();
-            if report.has_reached_end && violations.all(|found| found.status.known_as().is_some()) {
-                self.passes.push(features);
-            }
+            self.passes.extend(obstacles(case, report).next().is_none().then_some(features));
         } else if let Some(common) = &mut self.common {
             common.retain(|feature| features.contains(feature));
         } else {

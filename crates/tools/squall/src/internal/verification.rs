@@ -27,7 +27,7 @@ use squall_trace::{Question, Tally, TestVerdict};
 
 pub use self::finding::{Blindness, has_bug, unreached_requirements};
 use self::finding::{Finding, finding};
-pub(crate) use self::finding::{is_bug, may_be_moved_panic};
+pub(crate) use self::finding::{is_bug, may_be_moved_panic, obstacles};
 use self::outcome::decide;
 pub use self::outcome::{Outcome, OwnBug};
 pub use self::search::FailedSeed;

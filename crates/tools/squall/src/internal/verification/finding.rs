@@ -158,8 +158,7 @@ fn blindness(case: &Case, run: &PlannedRun, report: &RunReport) -> Option<Blindn
     if let Verdict::Inconclusive(why) = &report.verdict {
         return Some(Blindness::Inconclusive(why.clone()));
     }
-    let mut obstacles = violations.iter().filter(|found| preempts_bug(case, report, found));
-    if let Some(name) = obstacles.find_map(|found| found.status.known_as()) {
+    if let Some(name) = obstacles(case, report).find_map(|found| found.status.known_as()) {
         return Some(Blindness::EarlyEnd(name.to_owned()));
     }
 
@@ -192,19 +191,24 @@ fn disguise(
     let mut bugs = case.scenario.expect.signatures.iter();
     let may_be_reworded = run.plan.seed == case.seed
         && bugs.any(|bug| bug.matches(&violation.signature))
-        && preempts_bug(case, report, violation);
+        && obstacles(case, report).any(|obstacle| obstacle == violation);
     (may_be_reworded || is_bug(case, report, violation)).then(|| Blindness::Disguise(name.clone()))
 }
 
-/// Returns `true` if another `violation` may have left the bug of `case` no chance to show.
+/// Returns the violations that may have left the bug of `case` no chance to show.
 ///
-/// That is so if it ends the run, or stops a node under the bug's signature. An anomaly of a key does it
+/// Such a violation ends the run, or stops a node under the bug's signature. An anomaly of a key is one
 /// too, because only the first anomaly of each key is reported.
-fn preempts_bug(case: &Case, report: &RunReport, Violation { signature, .. }: &Violation) -> bool {
-    let is_final = matches!(signature.kind(), "halt" | "panic" | "hung")
-        || signature.same_failure() != SignaturePattern::from(signature.clone());
-    let mut bugs = case.scenario.expect.signatures.iter();
-    bugs.any(|bug| !report.has_reached_end || is_final && may_show_as(bug, signature))
+pub(crate) fn obstacles<'a>(
+    case: &Case,
+    run: &'a RunReport,
+) -> impl Iterator<Item = &'a Violation> {
+    run.verdict.violations().iter().filter(move |Violation { signature, .. }| {
+        let is_final = matches!(signature.kind(), "halt" | "panic" | "hung")
+            || signature.same_failure() != SignaturePattern::from(signature.clone());
+        let mut bugs = case.scenario.expect.signatures.iter();
+        bugs.any(|bug| !run.has_reached_end || is_final && may_show_as(bug, signature))
+    })
 }
 
 /// Returns the reason why none of the checks in `bug` could have reported it, if that is so.

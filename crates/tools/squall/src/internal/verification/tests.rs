@@ -305,10 +305,8 @@ fn occurrence_is_needed_only_if_every_failure_and_some_pass_had_it() {
         if has_bug {
             report.verdict = Verdict::Fail(vec![violation("sut/halt", "")]);
         } else {
-            // A seed counts as a pass although it has an unrelated known failure.
-            let unrelated = violation("durability/row-lost#users", "");
-            let status = Status::Known("other".into());
-            report.verdict = Verdict::Fail(vec![Violation { status, ..unrelated }]);
+            // A seed counts as a pass although it has an unrelated failure.
+            report.verdict = Verdict::Fail(vec![violation("durability/row-lost#users", "")]);
         }
         observations.add(&case, &run, &report);
     };
