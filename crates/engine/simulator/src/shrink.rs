@@ -31,8 +31,7 @@
 //! guesses, and always prefers fewer faults to fewer events:
 //!
 //! 1. It aims the last few faults that struck the violation's node at the start of a short run.
-//! 2. If that fails and the violation cites operations, it tries to rebuild the failure from those, as a *slice*.
-//! 3. It removes whole groups of faults, and then single ones.
+//! 2. It removes whole groups of faults, and then single ones.
 //!
 //! This *quick* search ends once no fault can be removed. With an event limit above [`DEFAULT_MAX_EVENTS`],
 //! it is *thorough* instead, and goes on as for a library.
@@ -54,14 +53,12 @@ mod ddmin;
 mod deadlines;
 mod functions;
 mod groups;
-mod mode;
 mod mutate;
 mod operations;
 mod pin;
 mod random;
 mod sensitivity;
 mod settings;
-mod slice;
 mod times;
 mod triggers;
 
@@ -78,9 +75,7 @@ use crate::RunReport;
 use aim::Strike;
 use constraints::{ShrinkConstraints, could_stall_correct_system, is_stall};
 pub use deadlines::reset_short_deadline;
-use mode::Mode;
 use random::RandomSearch;
-use slice::{FailedRun, ReliabilityTest};
 pub use triggers::TRIGGER_PASS;
 
 /// The default limit on the number of events that [`shrink`] simulates.
@@ -187,19 +182,19 @@ pub fn shrink(
     let original = deadlines::begin_short_wait(&mut search);
 
     // Reduce the run. If the result only fails because of the short wait, start over without it.
-    let mut is_sliced = reduce(&mut search);
+    reduce(&mut search);
     if let Some(original) = original
         && !deadlines::confirm_with_full_wait(&mut search, original)
     {
-        is_sliced = reduce(&mut search);
+        reduce(&mut search);
     }
 
-    // The sensitivity analysis only tests one seed, which says little about a slice. It may exhaust
-    // the event limit, as may naming the triggers, but neither makes the run smaller.
+    // Explain the timing of the faults. That may exhaust the event limit, but doesn't make the run smaller.
     let is_minimal = !search.is_stopped;
     let mut timing_notes = Vec::new();
-    if restriction.is_none() && !is_sliced {
-        timing_notes = search.mode.explain(&mut search);
+    if restriction.is_none() && search.is_thorough {
+        triggers::name_events(&mut search);
+        timing_notes = sensitivity::ranges(&mut search);
     }
 
     // The search may pass through runs that are larger than its input, but must not end on one.
@@ -227,53 +222,42 @@ pub fn shrink(
         runs: search.runs,
         events: search.events,
         is_minimal,
-        is_thorough: search.mode == Mode::Thorough,
+        is_thorough: search.is_thorough,
     })
 }
 
-/// Makes the best run as small as possible. Returns whether the result is a slice.
-fn reduce(search: &mut Search<'_>) -> bool {
+/// Makes the best run as small as possible.
+fn reduce(search: &mut Search<'_>) {
     if search.constraints.restriction_message().is_some() {
-        tidy(search);
-        return false;
+        return tidy(search);
     }
 
-    if !search.contract.is_expensive {
+    if search.contract.is_expensive {
+        remove_faults_of_server(search);
+    } else {
         certain::remove_late_steps(search);
-    } else if remove_faults_of_server(search) {
-        return true;
     }
 
-    search.mode.finish_run(search);
-    false
+    if search.is_thorough {
+        explore(search);
+        tidy(search);
+    }
 }
 
-/// Removes as many faults as a few dozen runs allow. Returns whether the result is a slice.
-fn remove_faults_of_server(search: &mut Search<'_>) -> bool {
+/// Removes as many faults as a few dozen runs allow.
+fn remove_faults_of_server(search: &mut Search<'_>) {
     // If the first guesses miss, fall back on the passes that keep more of the run.
     let strikes = std::mem::take(&mut search.strikes);
-    let is_aimed = aim::aim(search, &strikes);
-    if !is_aimed {
+    if !aim::aim(search, &strikes) {
         certain::remove_late_steps(search);
         functions::name(search);
-
-        // A slice drops the early faults too, and knows better which ones matter.
-        if search.failed_run.is_none() {
-            groups::remove_early(search);
-        }
+        groups::remove_early(search);
         groups::remove_kinds(search);
-    }
-
-    let failed_run =
-        search.failed_run.take().filter(|_| !is_aimed || search.mode.slices_aimed_runs());
-    if failed_run.is_some_and(|failed| slice::shrink(search, &failed)) {
-        return true;
     }
 
     groups::remove_background(search);
     ddmin::faults(search);
     groups::remove_background(search);
-    false
 }
 
 /// Returns `plan` without the requirements that the failure `signature` doesn't depend on.
@@ -481,7 +465,6 @@ struct Reproduction {
     signature: Signature,
     wording: Option<Wording>,
     circumstances: Vec<Circumstance>,
-    hash: u64,
     size: RunSize,
     steps: u64,
     /// The virtual time at which the run ended.
@@ -509,7 +492,6 @@ impl Reproduction {
             signature,
             wording: found.and_then(Violation::wording),
             circumstances: found.map(|found| found.circumstances.clone()).unwrap_or_default(),
-            hash: report.hash,
             size,
             steps: report.steps,
             end: report.end_time,
@@ -554,7 +536,6 @@ struct InitialRuns {
     events: u64,
     contract: SystemContract,
     strikes: Vec<Strike>,
-    failed_run: Option<FailedRun>,
 }
 
 impl InitialRuns {
@@ -591,8 +572,6 @@ impl InitialRuns {
         }
 
         self.strikes = aim::strikes(&plan.faults, &trace, violation);
-        self.failed_run =
-            FailedRun::new(&candidate.scenario, &trace, violation, report.election_timeout);
         Ok(Reproduction::new(candidate, found, &plan, &report, timing))
     }
 }
@@ -606,14 +585,10 @@ struct Search<'a> {
     contract: SystemContract,
     /// The faults that have struck in a server's original run, until they have been aimed.
     strikes: Vec<Strike>,
-    /// The facts about a server's original run, until its slices have been tried.
-    failed_run: Option<FailedRun>,
     best: Reproduction,
     input_size: RunSize,
     /// The latest best run that was no larger than the input.
     last_within_input: Reproduction,
-    /// The test that simplifications must pass once the best run fails for many seeds.
-    reliability: Option<ReliabilityTest>,
     /// The `limits.recovery-deadline` that replaces that of every candidate, until the result is
     /// confirmed.
     short_wait: Option<Nanos>,
@@ -623,7 +598,9 @@ struct Search<'a> {
     /// The number of events simulated so far, and the number at which the search stops.
     events: u64,
     max_events: u64,
-    mode: Mode,
+    /// Whether the search uses all of its methods, which takes thousands of runs. Otherwise, it only
+    /// removes faults, which takes a few dozen.
+    is_thorough: bool,
     /// The value of `events` and the weight of the best run when it last shrank significantly.
     progress_at: u64,
     progress_weight: u64,
@@ -658,18 +635,16 @@ impl<'a> Search<'a> {
             Ok(best) => best,
             Err(_) => initial.reproduce(whole, signature, run)?,
         };
-        let InitialRuns { runs, events, contract, strikes, failed_run } = initial;
+        let InitialRuns { runs, events, contract, strikes } = initial;
 
         Ok(Search {
             run,
             on_progress,
             constraints,
             original: best.candidate.scenario.clone(),
-            mode: Mode::choose(&contract, max_events),
+            is_thorough: !contract.is_expensive || max_events > DEFAULT_MAX_EVENTS,
             contract,
             strikes,
-            failed_run,
-            reliability: None,
             short_wait: None,
             pass: "initial run",
             runs,
@@ -729,13 +704,7 @@ impl<'a> Search<'a> {
             return false;
         }
 
-        // Once the best run fails for many seeds, a candidate must pass the reliability test.
-        let Some(mut test) = self.reliability.take() else {
-            let failure = self.evaluate(candidate, weight_max);
-            return self.conclude(failure);
-        };
-        let failure = test.run(self, candidate);
-        self.reliability = Some(test);
+        let failure = self.evaluate(candidate, weight_max);
         self.conclude(failure)
     }
 
@@ -754,7 +723,6 @@ impl<'a> Search<'a> {
     /// Removes the keys that have no effect on a server, and the faults that now come too late. This
     /// takes one run, even after the search has stopped.
     fn remove_leftovers(&mut self) {
-        // The operations stay, because a slice has some that only matter with other seeds.
         let mut candidate = self.best.candidate.clone();
         candidate.scenario.faults = certain::without_late_steps(&self.best).scenario.faults;
         settings::reset_unused(&mut candidate.scenario);

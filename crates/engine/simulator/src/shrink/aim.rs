@@ -27,9 +27,6 @@ use super::{Reproduction, Search, ShrinkCandidate};
 /// The guesses, in the order in which they are tried. Each has a number of faults, and an offset to the seed.
 const GUESSES: [(usize, u64); 6] = [(2, 0), (3, 0), (1, 0), (2, 1), (3, 1), (4, 0)];
 
-/// The number of guesses for a violation that cites operations, for which a slice is the better guess.
-const GUESSES_BEFORE_SLICES: usize = 2;
-
 /// The longest time for which the fault phase waits for a fault to end, in election timeouts.
 const MAX_FAULT_TIMEOUTS: u64 = 6;
 
@@ -96,7 +93,7 @@ pub(super) fn strikes(
 }
 
 /// Returns `true` for lossy links and wrong clocks, which are often active, but rarely enough by themselves.
-pub(super) fn is_mild(fault: &Fault) -> bool {
+fn is_mild(fault: &Fault) -> bool {
     fault.kind() == FaultKind::Links || FaultKind::CLOCK.contains(&fault.kind())
 }
 
@@ -122,17 +119,16 @@ fn is_effect_of(event: &Event, id: FaultId) -> bool {
 pub(super) fn aim(search: &mut Search<'_>, strikes: &[Strike]) -> bool {
     search.pass = "last faults";
     let run = search.best.clone();
-    let count = if search.failed_run.is_some() { GUESSES_BEFORE_SLICES } else { GUESSES.len() };
 
-    for (faults, seed_offset) in &GUESSES[..count] {
+    for (faults, seed_offset) in GUESSES {
         // If no fault would go, the case may have been tuned already, and could only get worse.
-        let chosen = &strikes[strikes.len().saturating_sub(*faults)..];
+        let chosen = &strikes[strikes.len().saturating_sub(faults)..];
         if chosen.is_empty() || chosen.len() == run.candidate.scenario.faults.len() {
             continue;
         }
 
         let mut candidate = with_only(&run, chosen);
-        candidate.seed = candidate.seed.wrapping_add(*seed_offset);
+        candidate.seed = candidate.seed.wrapping_add(seed_offset);
         if search.attempt(candidate) {
             return true;
         }

@@ -69,7 +69,6 @@ pub(super) fn confirm_with_full_wait(search: &mut Search<'_>, original: Reproduc
     search.best = confirmed.unwrap_or(original);
     search.progress_at = search.events;
     search.progress_weight = search.best.size.weight();
-    search.reliability = None;
     search.tried.clear();
     is_confirmed
 }

@@ -12,7 +12,6 @@ use squall_system::options::MILLISECOND;
 use squall_system::{Nanos, NodeId};
 use squall_trace::{Event, EventKind, FaultId, Violation};
 
-use super::slice::FailedRun;
 use super::{Search, ShrinkCandidate, certain};
 
 /// The number of stalls that are aimed at one function.
@@ -85,15 +84,6 @@ pub(super) fn name(search: &mut Search<'_>) {
         }
     }
     certain::remove_late_steps(search);
-
-    // Slices must be cut from the run that has the names.
-    let old = search.failed_run.take();
-    if let Some(old) = old
-        && let Some((events, violation)) = rerun(search)
-    {
-        let scenario = &search.best.candidate.scenario;
-        search.failed_run = FailedRun::new(scenario, &events, &violation, old.timeout);
-    }
 }
 
 /// Returns the time at which each fault has struck, by its ID. A stall strikes when it catches a thread.

@@ -64,7 +64,7 @@ fn fault_phase_operations(search: &mut Search<'_>) -> Vec<ScriptedOp> {
 }
 
 /// Renames keys to `k0`, `k1`, ... and values to `1`, `2`, ... in order of appearance.
-pub(super) fn renamed(script: &[ScriptedOp]) -> Vec<ScriptedOp> {
+fn renamed(script: &[ScriptedOp]) -> Vec<ScriptedOp> {
     let mut keys = Vec::new();
     let mut values = Vec::new();
     let index = |of: &mut Vec<Bytes>, name: &Bytes| {
@@ -93,7 +93,7 @@ pub(super) fn renamed(script: &[ScriptedOp]) -> Vec<ScriptedOp> {
 
 /// Names each value after the operation that first writes it, as in `2.1_`. Only such values are
 /// [recognized](crate::recorder::written_values) in a server's files, which its explanations rely on.
-pub(super) fn make_traceable(script: &mut [ScriptedOp]) {
+fn make_traceable(script: &mut [ScriptedOp]) {
     let mut counts = BTreeMap::new();
     let mut names = BTreeMap::new();
     for ScriptedOp { client, op, .. } in script.iter() {

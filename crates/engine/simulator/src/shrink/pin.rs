@@ -13,7 +13,7 @@ use squall_scenario::{
     TriggerCondition,
 };
 use squall_system::{AdminRequest, Nanos, NodeId, NodeSet, RaftEvent, Role};
-use squall_trace::{Event, EventKind, FaultId};
+use squall_trace::{EventKind, FaultId};
 
 use super::Search;
 use super::mutate::aim_at;
@@ -21,16 +21,16 @@ use crate::plan::assign_unique_ids;
 
 /// The observed behavior of one fault in a run.
 #[derive(Default)]
-pub(super) struct ObservedFault {
+struct ObservedFault {
     /// The sequence number of the fault's start event.
     seq: u64,
-    pub(super) at: Nanos,
+    at: Nanos,
     /// The time at which the fault ended, or `None` if it lasted until the end of the fault phase.
-    pub(super) ended_at: Option<Nanos>,
-    pub(super) nodes: NodeSet,
+    ended_at: Option<Nanos>,
+    nodes: NodeSet,
     links: Vec<(NodeId, NodeId)>,
     /// The node that had most recently become leader when the fault started.
-    pub(super) leader: NodeId,
+    leader: NodeId,
     /// The administrative requests that the fault issued, with their times.
     changes: Vec<(u64, AdminRequest)>,
 }
@@ -85,17 +85,11 @@ pub(super) fn portable_faults(search: &mut Search<'_>) -> Vec<ScriptedFault> {
     faults
 }
 
+/// Repeats the best run, and returns the behavior of each fault that has started.
 fn observed(search: &mut Search<'_>) -> BTreeMap<FaultId, ObservedFault> {
-    observe_faults(|observer| search.observe(observer))
-}
-
-/// Performs a run, and returns the behavior of each fault that has started.
-pub(super) fn observe_faults(
-    run: impl FnOnce(&mut dyn FnMut(&Event)),
-) -> BTreeMap<FaultId, ObservedFault> {
     let mut injected: BTreeMap<FaultId, ObservedFault> = BTreeMap::new();
     let mut leader = 0;
-    run(&mut |event| match &event.kind {
+    search.observe(&mut |event| match &event.kind {
         EventKind::Raft { node, raft_event: RaftEvent::Role { role: Role::Leader, .. } }
         | EventKind::Role { node, role: Role::Leader, .. } => leader = *node,
         EventKind::FaultStart { fault, detail, .. } => {

@@ -41,10 +41,8 @@ pub(super) fn name_events(search: &mut Search<'_>) {
             let mut new = old.clone();
             new.scenario.faults[index] = fault;
 
-            // For a slice, the attempt itself runs other seeds.
-            let is_reliable = search.reliability.is_some()
-                || (search.reproduces(new.clone())
-                    && failing_seeds(search, &new) >= failing_seeds(search, &old));
+            let is_reliable = search.reproduces(new.clone())
+                && failing_seeds(search, &new) >= failing_seeds(search, &old);
             if is_reliable && search.attempt_within(new, u64::MAX) {
                 break;
             }

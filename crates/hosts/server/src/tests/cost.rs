@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use squall_scenario::{Fault, FaultTarget, Plan, ScriptedFault};
 use squall_simulator::build_plan;
-use squall_simulator::shrink::{DEFAULT_MAX_EVENTS, ShrinkResult, shrink};
+use squall_simulator::shrink::{DEFAULT_MAX_EVENTS, RunSize, ShrinkResult, shrink};
 use squall_system::options::SECOND;
 use squall_trace::{Event, Verdict};
 
@@ -154,6 +154,17 @@ fn shrink_abort(faults: &str, max_events: u64) -> ShrinkResult {
 
 /// Shrinks the first failure that the `faults` cause in the fixture with this defect and `mix` of operations.
 fn shrink_defect(defect: &str, mix: &str, faults: &str, max_events: u64) -> ShrinkResult {
+    shrink_until(defect, mix, faults, max_events, |_| false)
+}
+
+/// Like [`shrink_defect`], but stops once the size of the best run `is_enough`.
+fn shrink_until(
+    defect: &str,
+    mix: &str,
+    faults: &str,
+    max_events: u64,
+    is_enough: impl Fn(RunSize) -> bool,
+) -> ShrinkResult {
     let server = load(&defects::description(defect)).unwrap();
     let text = format!(
         "about = 'A test.'
@@ -165,7 +176,8 @@ fn shrink_defect(defect: &str, mix: &str, faults: &str, max_events: u64) -> Shri
     let plan = build_plan(&squall_scenario::parse_scenario("test.toml", &text, &[]).unwrap(), 1);
     let mut run = |plan: &Plan, observer: &mut dyn FnMut(&Event)| server.run(plan, None, observer);
     let signature = run(&plan, &mut |_| {}).verdict.violations()[0].signature.clone();
-    shrink(&plan, &signature, max_events, &mut run, &mut |_| true).unwrap()
+    shrink(&plan, &signature, max_events, &mut run, &mut |progress| !is_enough(progress.size))
+        .unwrap()
 }
 
 #[test]
@@ -195,6 +207,23 @@ fn minimal_case_keeps_its_trigger_and_its_target() {
     let [fault] = &result.best.scenario.faults[..] else { panic!("{:?}", result.best) };
     assert!(fault.when.is_some() && fault.fault.needs_trigger(), "{fault:?}");
     assert!(result.is_minimal && result.runs <= 10, "{} runs", result.runs);
+}
+
+#[test]
+#[ignore = "takes dozens of runs"]
+fn nightly_limit_above_the_default_also_removes_operations() {
+    let faults =
+        "fault = [{ disk = { at = '2s', for = '1s', what = 'io-error', target = 'leader' } }]";
+    let [_, quick] = shrink_abort(faults, DEFAULT_MAX_EVENTS).size;
+
+    let is_halved = |size: RunSize| 2 * size.operations <= quick.operations;
+    let limit = DEFAULT_MAX_EVENTS + 1;
+    let thorough = shrink_until("aborts-after-disk-error", "put = 1", faults, limit, is_halved);
+    assert!(
+        thorough.is_thorough && is_halved(thorough.size[1]),
+        "{:?} from {quick:?}",
+        thorough.size
+    );
 }
 
 #[test]
