@@ -4,7 +4,9 @@ package squall
 
 import (
 	"bytes"
-	"encoding/json"
+	jsonv1 "encoding/json"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"errors"
 	"fmt"
 	"io"
@@ -60,21 +62,25 @@ type lineJSON struct {
 	Describe *struct{} `json:"describe"`
 	Boot     *bootJSON `json:"boot"`
 	Step     *struct {
-		Model, State, Call, Argument string
+		Model    string `json:"model"`
+		State    string `json:"state"`
+		Call     string `json:"call"`
+		Argument string `json:"argument"`
 	} `json:"step"`
 	Generate *struct {
-		Model          string
-		Seed           uint64 `json:",string"`
-		Client, Number uint64
+		Model  string `json:"model"`
+		Seed   uint64 `json:"seed,string"`
+		Client uint64 `json:"client"`
+		Number uint64 `json:"number"`
 	} `json:"generate"`
 }
 
 type bootJSON struct {
 	Node
-	Now     int64                      `json:"now"`
-	Seed    uint64                     `json:"seed,string"`
-	Options map[string]json.RawMessage `json:"options"`
-	Bug     string                     `json:"bug"`
+	Now     int64                     `json:"now"`
+	Seed    uint64                    `json:"seed,string"`
+	Options map[string]jsontext.Value `json:"options"`
+	Bug     string                    `json:"bug"`
 }
 
 type inputJSON struct {
@@ -141,8 +147,8 @@ func (s *server) respond(text, out []byte) ([]byte, error) {
 	if s.runtime == nil {
 		return nil, errors.New("this program lacks the deterministic runtime; build it with `go run squall/cmd/squall-go build`")
 	}
-	line, err := parseLine(text)
-	if err != nil {
+	var line lineJSON
+	if err := json.Unmarshal(text, &line, wireFormat); err != nil {
 		return nil, fmt.Errorf("invalid request: %w", err)
 	}
 	switch {
@@ -151,12 +157,12 @@ func (s *server) respond(text, out []byte) ([]byte, error) {
 	case line.Step != nil:
 		step := line.Step
 		state, result := s.model(step.Model).Step(step.State, step.Call, step.Argument)
-		return json.Marshal(map[string]string{"state": state, "result": result})
+		return json.Marshal(map[string]string{"state": state, "result": result}, wireFormat)
 	case line.Generate != nil:
 		generate := line.Generate
 		random := rand.New(rand.NewPCG(generate.Seed, 0))
 		call := s.model(generate.Model).Generate(random, generate.Client, generate.Number)
-		return json.Marshal(map[string]string{"call": call})
+		return json.Marshal(map[string]string{"call": call}, wireFormat)
 	case line.Boot != nil:
 		s.boot(line.Boot)
 	default:
@@ -176,7 +182,7 @@ func (s *server) describe() ([]byte, error) {
 		all.Workaround = false
 		system.Options = append(slices.Clip(system.Options), all)
 	}
-	return json.Marshal(struct {
+	return jsonv1.Marshal(struct {
 		Protocol int `json:"protocol"`
 		System
 		Events []string `json:"raft_events,omitempty"`
@@ -271,28 +277,18 @@ func (s *server) finishTurn(turn uint64, out []byte) []byte {
 		next = s.runtime.settle()
 	}
 
-	response := writer{text: out}
-	response.raw("{")
-	response.number("turn", turn)
-	response.key("effects")
-	response.raw("[")
+	response := bytes.NewBuffer(fmt.Appendf(out, `{"turn":%d,"effects":[`, turn))
 
 	// The timer comes first, so that blocking file operations don't delay it.
 	if wakeAt := s.monotonic + int64(next); next > 0 && wakeAt != s.wakeAt {
 		s.wakeAt = wakeAt
-		response.raw(`{"set_timer":{"name":"runtime"`)
-		response.number("after", uint64(next))
-		response.raw("}}")
+		fmt.Fprintf(response, `{"set_timer":{"name":"runtime","after":%d}},`, int64(next))
 	} else if next == 0 && s.wakeAt != 0 {
 		s.wakeAt = 0
-		response.raw(`{"cancel_timer":{"name":"runtime"}}`)
+		response.WriteString(`{"cancel_timer":{"name":"runtime"}},`)
 	}
 
-	if effects := &s.node.effects; len(effects.text) > 0 {
-		response.separate()
-		response.text = append(response.text, effects.text...)
-		effects.text = effects.text[:0]
-	}
-	response.raw("]}")
-	return response.text
+	response.Write(s.node.effects.Bytes())
+	s.node.effects.Reset()
+	return append(bytes.TrimSuffix(response.Bytes(), []byte(",")), "]}"...)
 }

@@ -3,7 +3,9 @@
 package squall
 
 import (
-	"encoding/json"
+	"bytes"
+	"encoding/json/jsontext"
+	"encoding/json/v2"
 	"fmt"
 	"time"
 )
@@ -30,28 +32,25 @@ type Node struct {
 	Files map[string][]byte `json:"files"`
 	Settings
 
-	options map[string]json.RawMessage
+	options map[string]jsontext.Value
 	bug     string
 	// isActive caches the results of WorksAround.
 	isActive                  map[string]bool
 	hasStarted, hasDiskFailed bool
 
-	// effects holds the effects of the current turn.
-	effects     writer
+	// effects holds the effects of the current turn. They are encoded at once, because callers may reuse
+	// their buffers.
+	effects     bytes.Buffer
 	lastToken   uint64
 	submissions map[uint64]chan error
 	deliveries  map[uint64]func(bool)
 }
 
 // effect queues the effect {name: fields}.
-func (n *Node) effect(name string, fields any) { n.effects.tagged(name, fields) }
+func (n *Node) effect(name string, fields any) { tagged{name, fields}.appendTo(&n.effects) }
 
 // Emit reports a change in the node's Raft state to Squall's checks.
-func (n *Node) Emit(event Event) {
-	n.effects.open("raft")
-	n.effects.tagged(event.kind(), event)
-	n.effects.raw("}")
-}
+func (n *Node) Emit(event Event) { n.effect("raft", tagged{event.kind(), event}) }
 
 type storageCallJSON struct {
 	Method string `json:"method"`
@@ -93,7 +92,7 @@ func (n *Node) WorksAround(key string) bool {
 }
 
 func option[T any](n *Node, key string) (value T) {
-	if err := json.Unmarshal(n.options[key], &value); err != nil {
+	if err := json.Unmarshal(n.options[key], &value, wireFormat); err != nil {
 		panic(fmt.Sprintf("squall: the system declares no option %q of type %T", key, value))
 	}
 	return value
@@ -159,10 +158,7 @@ type sendJSON struct {
 }
 
 // A FileOp is an operation on the node's simulated disk. Paths are relative, with slashes as separators.
-type FileOp struct {
-	name   string
-	fields any
-}
+type FileOp tagged
 
 type fileJSON struct {
 	Path   string  `json:"path"`
@@ -236,13 +232,14 @@ func (n *Node) Submit(ops ...FileOp) error {
 		return nil
 	}
 	token, done := n.newSubmission()
-	n.effects.open("submit")
-	n.effects.open("effects")
-	n.effects.raw("[")
-	n.Write(ops...)
-	n.effects.raw("]")
-	n.effects.number("token", token)
-	n.effects.raw("}}")
+	effects := make([]tagged, len(ops))
+	for i, op := range ops {
+		effects[i] = tagged(op)
+	}
+	n.effect("submit", struct {
+		Effects []tagged `json:"effects"`
+		Token   uint64   `json:"token"`
+	}{effects, token})
 	return <-done
 }
 

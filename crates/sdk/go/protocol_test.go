@@ -6,7 +6,6 @@ import (
 	"encoding/json"
 	"fmt"
 	"maps"
-	"math/rand/v2"
 	"os"
 	"reflect"
 	"slices"
@@ -62,106 +61,25 @@ func TestOpSurvivesJSON(t *testing.T) {
 	}
 }
 
-func TestLinesAreReadAsByEncodingJSON(t *testing.T) {
-	const settings = `"tick":10,"election_ticks":9,"heartbeat_ticks":3,"pre_vote":true,"check_quorum":false,` +
-		`"snapshot_every":8,"catch_up_entries":7,"read_mode":"lease"`
-	for _, line := range []struct {
-		isCommon bool
-		text     string
-	}{
-		{true, `{"turn":7,"now":12,"inputs":[]}`},
-		{true, `{"inputs":[{"timer":"runtime"},{"message":{"from":4,"body":"aGk="}},{"link":{"peer":2,"up":true}}]}`},
-		{true, `{"inputs":[{"completed":{"token":9,"failure":null}},{"message":{"from":4,"body":""}}]}`},
-		{true, `{"inputs":[{"request":{"id":3,"op":"put","key":"k:{é","value":""}},{"request":{"op":"get","read":"log"}}]}`},
-		{true, `{"inputs":[{"request":{"id":3,"op":"cas","value":"new","expect":"old"}}]}`},
-		{true, `{"boot":{"id":2,"incarnation":3,"now":4,"seed":"5","voters":[1,2],"learners":[],"join":true,` + settings + `}}`},
-		{true, `{"boot":{"has_prior_state":true,"files":{"wal":"aGk=","empty":""},"options":{"a":true,"b":12}}}`},
-		{false, `{"turn":7,"now":12,"clock_jump":-5,"inputs":[{"stop":{}}]}`},
-		{false, `{"inputs":[{"timer":"a\"]}\u00e9"}]}`},
-		{false, `{"inputs":[{"completed":{"token":8,"failure":{"path":"a,b"}}}]}`},
-		{false, `{"inputs":[{"request":{"id":3,"op":"put","value":{"base64":"/w=="}}}]}`},
-		{false, `{"inputs":[{"request":{"id":3,"op":"cas","expect":null}}]}`},
-		{false, `{"boot":{"id":2,"bug":"forget-vote"}}`},
-		{false, `{ "turn": 7 }`},
-	} {
-		var want lineJSON
-		if err := json.Unmarshal([]byte(line.text), &want); err != nil {
-			t.Fatal(err)
-		}
-		if got, err := parseLine([]byte(line.text)); err != nil || !reflect.DeepEqual(got, want) {
-			t.Errorf("%s: got %+v, %v", line.text, got, err)
-		}
+func TestEffectsOfATurnAreEncodedWhenTheyAreQueued(t *testing.T) {
+	s := &server{runtime: idleRuntime{}, node: &Node{}}
+	body := []byte("hi")
+	s.node.Send(Message{To: 2, Body: body, Term: new(uint64(0))})
+	body[0] = 'X'
+	s.node.Emit(Applied{Index: 7})
+	s.node.Write(AppendFile("log", nil))
+	(&Request{ID: 3, node: s.node}).Reply(Value(nil), 0)
+	s.node.Halt(Corrupt, "\xff")
 
-		r := reader{rest: []byte(line.text)}
-		if r.line(); r.hasGivenUp == line.isCommon {
-			t.Errorf("%s: hasGivenUp is %v", line.text, r.hasGivenUp)
-		}
-
-		for end := range len(line.text) {
-			if _, err := parseLine([]byte(line.text[:end])); err == nil {
-				t.Errorf("%s was accepted", line.text[:end])
-			}
-		}
+	want := `{"turn":1,"effects":[{"send":{"to":2,"body":"aGk=","term":0,"bytes":2}},{"raft":{"apply":{"index":7}}},` +
+		`{"append":{"path":"log","data":""}},{"reply":{"id":3,"value":null}},` +
+		`{"halt":{"reason":"corrupt","detail":"` + "\ufffd" + `"}}]}`
+	if got := string(s.finishTurn(1, nil)); got != want {
+		t.Errorf("got  %s\nwant %s", got, want)
 	}
-}
-
-func TestEffectsAreWrittenAsByEncodingJSON(t *testing.T) {
-	effects := []any{&sendJSON{}, fileJSON{}, storageCallJSON{}, Halt{}}
-	for _, event := range AllEvents() {
-		effects = append(effects, event)
+	if got := string(s.finishTurn(2, nil)); got != `{"turn":2,"effects":[]}` {
+		t.Errorf("the next turn has %s", got)
 	}
-
-	// Random values set every field, so that this fails if the writer doesn't know a new one.
-	random := rand.New(rand.NewPCG(1, 2))
-	for _, effect := range effects {
-		for range 20 {
-			value := reflect.New(reflect.TypeOf(effect)).Elem()
-			fill(value, random)
-
-			var w writer
-			w.tagged("name", value.Interface())
-			want, _ := json.Marshal(map[string]any{"name": value.Interface()})
-			if !reflect.DeepEqual(decodeAny(t, w.text), decodeAny(t, want)) {
-				t.Fatalf("got  %s\nwant %s", w.text, want)
-			}
-		}
-	}
-}
-
-// fill gives a value random contents. Pointers within a struct may stay nil.
-func fill(value reflect.Value, random *rand.Rand) {
-	switch value.Kind() {
-	case reflect.Bool:
-		value.SetBool(random.IntN(2) == 0)
-	case reflect.Int:
-		value.SetInt(random.Int64N(5))
-	case reflect.Uint8, reflect.Uint64:
-		value.SetUint(random.Uint64N(5))
-	case reflect.String:
-		texts := []string{"", "plain", "a\"b", "a\\", "\n", "\xff"}
-		value.SetString(texts[random.IntN(len(texts))])
-	case reflect.Slice:
-		value.Set(reflect.MakeSlice(value.Type(), random.IntN(3), 3))
-		for i := range value.Len() {
-			fill(value.Index(i), random)
-		}
-	case reflect.Pointer:
-		value.Set(reflect.New(value.Type().Elem()))
-		fill(value.Elem(), random)
-	case reflect.Struct:
-		for i := range value.NumField() {
-			if field := value.Field(i); field.Kind() != reflect.Pointer || random.IntN(2) == 0 {
-				fill(field, random)
-			}
-		}
-	}
-}
-
-func decodeAny(t *testing.T, text []byte) (value any) {
-	if err := json.Unmarshal(text, &value); err != nil {
-		t.Fatalf("%s: %v", text, err)
-	}
-	return value
 }
 
 func TestCASDistinguishesAbsentFromEmpty(t *testing.T) {
