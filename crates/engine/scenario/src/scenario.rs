@@ -349,6 +349,12 @@ section! {
         /// Whether the run finishes with a power failure of all nodes, which checks durability. For a
         /// server, that restart can be half the cost of a short run.
         pub final_power_failure: bool = true, OptionKind::Flag, if changed;
+        /// The time until which the nodes keep running in place of the final power failure, or 0 for
+        /// none. Squall sets it in the run with which it tests a server's row that has vanished or
+        /// appeared. The run ends with the replicas' digests, and doesn't test durability.
+        pub rows_at: Nanos = 0, OptionKind::Duration(0), if changed;
+        /// Whether a run with `rows-at` first kills and restarts all processes.
+        pub rows_after_kill: bool = false, OptionKind::Flag, if changed;
         /// The maximum number of events in a run. A run that exceeds it is inconclusive. Default:
         /// 500,000 per second of the fault phase, and at least 5,000,000.
         pub events_max: u64 = Limits::default_events_max(8 * SECOND), OptionKind::Int(1, MAX_INT_OPTION);

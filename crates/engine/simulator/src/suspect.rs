@@ -4,6 +4,8 @@ use squall_checker::liveness::{LivenessNote, Outage};
 use squall_system::Nanos;
 use squall_trace::AppliedExemption;
 
+use crate::operator::RowKeys;
+
 /// A moment of a simulation at which the cluster may have been stuck.
 #[derive(Clone, Debug)]
 pub struct Suspect {
@@ -40,11 +42,14 @@ impl Suspect {
     }
 }
 
-/// The course of the probe with which a simulation's fault phase has ended, if any.
+/// The course of a simulation's experiment: the probe that has ended its fault phase, or the look at a
+/// server's rows that has replaced its final power failure.
 #[derive(Clone, Debug, Default)]
 pub struct ProbeResult {
-    /// The hash of the events of the fault phase.
+    /// The hash of the events before the experiment.
     pub(crate) prior_hash: u64,
     /// If the probe has found no stall, the exemptions that it has needed.
     pub(crate) passed_with: Option<Vec<AppliedExemption>>,
+    /// The rows at `limits.rows-at`, if the run has got that far.
+    pub(crate) rows: Option<RowKeys>,
 }

@@ -254,12 +254,19 @@ fn limits(reader: &mut Reader, top: Table<'_>) -> Limits {
         limits.steps_max = Limits::default_steps_max(limits.duration);
     }
 
-    if let Some(flag) = table.get("probe-under-load")
-        && limits.probe_under_load
-        && limits.early_probe().is_none()
-    {
-        let message = "`probe-under-load` has no effect without `probe-at`".to_owned();
-        reader.error("S033", message, flag.span, "expected a time in `limits.probe-at` too");
+    for (flag, is_set, time, at) in [
+        ("probe-under-load", limits.probe_under_load, "probe-at", limits.probe_at),
+        ("rows-after-kill", limits.rows_after_kill, "rows-at", limits.rows_at),
+    ] {
+        if let Some(value) = table.get(flag).filter(|_| is_set && at == 0) {
+            let message = format!("`{flag}` has no effect without `{time}`");
+            reader.error(
+                "S033",
+                message,
+                value.span,
+                &format!("expected a time in `limits.{time}` too"),
+            );
+        }
     }
     limits
 }

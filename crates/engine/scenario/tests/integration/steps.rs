@@ -6,6 +6,7 @@ use squall_scenario::{parse_case, parse_scenario};
 fn invalid_step_is_rejected_with_its_location() {
     for (text, code, location) in [
         ("limits.probe-under-load = true", "S033", "true"),
+        ("limits.rows-after-kill = true", "S033", "true"),
         ("assert = [{ never = 'k:nothing' }]", "S032", "'k:nothing'"),
         ("assert = [{ never = 'x', eventually = 'y' }]", "S014", "eventually"),
         ("assert = [{ never = 'x', at-most = 1 }]", "S014", "at-most"),

@@ -3,7 +3,8 @@
 //! If every node loses the same row, the replicas still agree, and no client may ever read it. But a
 //! row that has vanished or appeared proves nothing, because servers also change their own tables. For
 //! example, a lease expires, or a node registers itself whenever it starts. Each suspicion is therefore
-//! tested by a *control*, which repeats the run without the power failure:
+//! tested by a *control*. Like a [probe](super::probe), that is another run with a derived plan, in which
+//! `limits.rows-at` replaces the power failure:
 //!
 //! | After the power failure, a row | The control | The run fails if, in the control |
 //! |---|---|---|
@@ -12,39 +13,27 @@
 //!
 //! A new row often has a random key, so any new row of the same table accounts for it. The values of
 //! the rows are not compared, because a restart may well change them.
+//!
+//! Unlike a probe, a control proves nothing by itself, and passes. The violation belongs in the trace of the
+//! power failure, so the original run waits for its controls, and names the settings that repeat them.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use squall_checker::RowChange;
-use squall_scenario::CrashMode;
+use squall_scenario::{CrashMode, Plan};
 use squall_system::Nanos;
+use squall_system::options::MILLISECOND;
 use squall_trace::state::table_of;
-use squall_trace::{Event, Inconclusive, InconclusiveCause, Violation};
+use squall_trace::text::format_time;
+use squall_trace::{Inconclusive, InconclusiveCause};
 
 use super::waiting::Step;
 use super::{Simulator, Stop};
-use crate::cluster::Cluster;
 use crate::examine::NOT_DETERMINISTIC;
 use crate::operator::RowKeys;
-use crate::world::World;
+use crate::world::{RunReport, World};
 
 const COMPARE_ROWS: &str = "compare the rows with those before the power failure";
-
-/// A run's part in the comparison.
-#[derive(Default)]
-pub(super) enum RowCheck {
-    /// The run has found nothing to test, at least so far.
-    #[default]
-    Unsuspicious,
-    /// Rows have changed in the run's power failure.
-    Suspicious(Box<Suspicion>),
-    /// The run is a control, and has yet to look at its rows.
-    Control(Control),
-    /// The run was a control, and has ended with these rows.
-    Observed(RowKeys),
-    /// The run was a control, but has not repeated the events of the original.
-    Diverged,
-}
 
 /// The state of a run just before its final power failure.
 pub(super) struct Baseline {
@@ -62,16 +51,6 @@ pub(super) struct Suspicion {
     appeared: BTreeSet<String>,
     /// The time at which the rows were last seen in this state.
     seen_at: Nanos,
-}
-
-/// The way in which a control differs from the original run.
-#[derive(Clone, Copy)]
-pub(super) struct Control {
-    /// The crash that replaces the power failure, if any does.
-    crash: Option<CrashMode>,
-    baseline_hash: u64,
-    /// The time at which the control looks at its rows.
-    ends_at: Nanos,
 }
 
 impl Simulator<'_> {
@@ -103,9 +82,8 @@ impl Simulator<'_> {
         vanished.retain(|key| !last.on_any.contains(key));
         appeared.retain(|key| last.on_all.contains(key));
 
-        let seen_at = self.world.now();
-        let suspicion = Suspicion { baseline, vanished, appeared, seen_at };
-        self.rows = RowCheck::Suspicious(Box::new(suspicion));
+        let seen_at = self.world.now().next_multiple_of(MILLISECOND);
+        self.row_suspicion = Some(Suspicion { baseline, vanished, appeared, seen_at });
         Ok(())
     }
 
@@ -118,84 +96,78 @@ impl Simulator<'_> {
         Ok(self.latest_rows())
     }
 
-    /// If the run is a control, performs the rest of it in place of the power failure, and ends it.
-    pub(super) fn finish_control(&mut self, step: Step<'_>) -> Result<(), Stop> {
-        let RowCheck::Control(control) = self.rows else { return Ok(()) };
-        if self.world.hash() != control.baseline_hash {
-            self.rows = RowCheck::Diverged;
-            return Err(Stop::Ended);
+    /// Performs a control's part in place of the power failure, and notes the rows at its end.
+    pub(super) fn watch_rows(&mut self, step: Step<'_>) -> Result<(), Stop> {
+        let limits = &self.world.scenario().limits;
+        self.world.conclusions.probe.prior_hash = self.world.hash();
+        if limits.rows_after_kill && self.world.effective_plan.allows_restarts() {
+            self.restart_all(step, CrashMode::Kill)?;
         }
-
-        if let Some(crash) = control.crash {
-            self.restart_all(step, crash)?;
-        }
-        if let Some(rows) = self.rows_at(control.ends_at)? {
-            self.rows = RowCheck::Observed(rows);
-        }
-        Err(Stop::Ended)
+        self.world.conclusions.probe.rows = self.rows_at(limits.rows_at)?;
+        Ok(())
     }
 }
 
 impl Suspicion {
-    /// Runs the controls, and reports the changes that they don't account for to `world`.
-    pub(super) fn test(&self, world: &mut World<'_>, create: &dyn Fn(&World<'_>) -> Cluster) {
-        if !self.vanished.is_empty()
-            && let Some(control) = self.run_control(None, world, create)
-        {
-            let lost = self.vanished.intersection(&control.on_all);
-            self.report(RowChange::Lost, lost, world);
-        }
-
-        if !self.appeared.is_empty()
-            && let Some(control) = self.run_control(Some(CrashMode::Kill), world, create)
-        {
-            let new = control.on_any.difference(&self.baseline.rows.on_any);
-            let growing = BTreeSet::from_iter(new.map(|key| table_of(key)));
-            let returned = self.appeared.iter().filter(|key| !growing.contains(table_of(key)));
-            self.report(RowChange::Returned, returned, world);
-        }
-    }
-
-    /// Repeats the run of `world` with `crash` in place of the power failure, and returns its last rows.
-    /// If it doesn't get that far, the original run is inconclusive.
-    fn run_control(
+    /// Simulates the controls of `plan`, and reports the changes that they don't account for to `world`.
+    pub(super) fn test(
         &self,
-        crash: Option<CrashMode>,
+        plan: &Plan,
         world: &mut World<'_>,
-        create: &dyn Fn(&World<'_>) -> Cluster,
-    ) -> Option<RowKeys> {
-        let mut ignore = |_: &Event| {};
-        let repeated = World::new(world.effective_plan, &mut ignore);
-        let cluster = create(&repeated);
-        let mut run = Simulator::new(repeated, cluster);
-        let baseline_hash = self.baseline.hash;
-        run.rows = RowCheck::Control(Control { crash, baseline_hash, ends_at: self.seen_at });
-        run.run_without_command();
+        simulate: &dyn Fn(&Plan) -> RunReport,
+    ) {
+        for (change, keys) in
+            [(RowChange::Lost, &self.vanished), (RowChange::Returned, &self.appeared)]
+        {
+            let Some(first) = keys.first() else { continue };
+            let (derived, flags) = self.derive_plan(plan, change);
+            let control = simulate(&derived).probe;
 
-        let why = match run.rows {
-            RowCheck::Observed(rows) => return Some(rows),
-            RowCheck::Diverged => {
-                Inconclusive::new(InconclusiveCause::Nondeterminism, NOT_DETERMINISTIC)
-            }
-            RowCheck::Unsuspicious | RowCheck::Suspicious(_) | RowCheck::Control(_) => {
-                let changed = if crash.is_some() { &self.appeared } else { &self.vanished };
+            // A control that has ended early or taken another course says nothing about the rows.
+            let Some(rows) = control.rows else {
                 let reason = format!(
-                    "{} changed in the final power failure, and the run that was to show whether \
-                     that is normal didn't reach its end",
-                    changed.first().expect("a row has changed")
+                    "{first} changed in the final power failure, and the run that was to show whether \
+                     that is normal didn't reach its end; to see why, repeat this run with `{flags}`"
                 );
-                Inconclusive::new(InconclusiveCause::RunLimit, reason)
+                world.cut_off(Some(Inconclusive::new(InconclusiveCause::RunLimit, reason)));
+                continue;
+            };
+            if control.prior_hash != self.baseline.hash {
+                let why = Inconclusive::new(InconclusiveCause::Nondeterminism, NOT_DETERMINISTIC);
+                world.cut_off(Some(why));
+                continue;
             }
-        };
-        world.cut_off(Some(why));
-        None
+
+            let new = rows.on_any.difference(&self.baseline.rows.on_any);
+            let growing = BTreeSet::from_iter(new.map(|key| table_of(key)));
+            let abnormal = keys.iter().filter(|key| match change {
+                RowChange::Lost => rows.on_all.contains(*key),
+                RowChange::Returned => !growing.contains(table_of(key)),
+            });
+            self.report(change, abnormal, &flags, world);
+        }
     }
 
-    /// Reports a violation for each table that has any of the rows with these `keys`.
+    /// Returns the plan of the control for a `change`, and the flags with which a user can derive it.
+    fn derive_plan(&self, plan: &Plan, change: RowChange) -> (Plan, String) {
+        let mut derived = plan.clone();
+        derived.scenario.limits.rows_at = self.seen_at;
+        let mut flags = format!("--set limits.rows-at={}", format_time(self.seen_at));
+
+        if let RowChange::Returned = change {
+            derived.scenario.limits.rows_after_kill = true;
+            flags += " --set limits.rows-after-kill=true";
+        }
+        (derived, flags)
+    }
+
+    /// Reports a violation for each table that has any of the rows with these `keys`. The `flags` repeat
+    /// the control.
     fn report<'a>(
         &self,
         change: RowChange,
         keys: impl Iterator<Item = &'a String>,
+        flags: &str,
         world: &mut World<'_>,
     ) {
         let mut tables: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
@@ -204,8 +176,12 @@ impl Suspicion {
         }
 
         for (table, keys) in tables {
-            let violation = change.violation(keys[0], keys.len() - 1).with_location(table);
-            world.report_table(Violation { core: vec![self.baseline.seq], ..violation });
+            let mut violation = change.violation(keys[0], keys.len() - 1).with_location(table);
+            violation.core = vec![self.baseline.seq];
+            violation
+                .remarks
+                .push(format!("to see the run without the power failure, add `{flags}`"));
+            world.report_table(violation);
         }
     }
 }

@@ -1,19 +1,20 @@
 //! Tests of the comparison of a server's rows before and after the final power failure.
 
 use squall_history::linearizability::SearchLimits;
-use squall_trace::{Event, Verdict};
+use squall_trace::{Event, EventKind, Verdict};
 
 use super::operator::{scripted, shell, store};
 use super::{Run, run, short_plan};
+use crate::Server;
 
 const SETTINGS: [(&str, &str); 2] = [("disk.survive", "0"), ("limits.recovery-deadline", "2s")];
 
-/// Runs a node whose rows are the words in its file `rows`, as of its latest start. The word `t.ann` is
+/// Returns a server whose rows are the words in its file `rows`, as of its latest start. The word `t.ann` is
 /// the row `ann` of the table `t`.
 ///
 /// The node begins with the durable row `t.old`. It then runs `first`, and `later` in any other start.
 /// `save` overwrites the file in place, so that the store's own syncs don't make that durable.
-fn run_with_rows(first: &str, later: &str) -> Run {
+fn server_with_rows(first: &str, later: &str) -> Server {
     let script = format!(
         r#"save() {{ printf '%-100s' "$*" 1<> rows; }}
            if [ -e rows ]; then {later}; else save t.old; sync; {first}; fi
@@ -22,8 +23,11 @@ fn run_with_rows(first: &str, later: &str) -> Run {
            touch store; grep -v ^state= store > keys; echo "state=$state" | cat keys - > store
            exec FIXTURE proxy {{id}}"#
     );
-    let server = scripted(&script, "digest = { request = 'GET /state', ok = '200 {digest}' }");
-    run(&server, 1, "", &SETTINGS)
+    scripted(&script, "digest = { request = 'GET /state', ok = '200 {digest}' }")
+}
+
+fn run_with_rows(first: &str, later: &str) -> Run {
+    run(&server_with_rows(first, later), 1, "", &SETTINGS)
 }
 
 fn labels(run: &Run) -> Vec<String> {
@@ -46,6 +50,27 @@ fn rows_that_the_power_failure_loses_fail_for_each_table() {
     let limits = SearchLimits::new(1_000_000);
     let found = squall_simulator::check_events(&plan, &mut events, &run.report.history, limits);
     assert_eq!(found, run.report.verdict.violations());
+}
+
+#[test]
+fn violation_names_the_settings_that_repeat_its_control() {
+    for (first, has_kill) in [("save t.old t.ann", false), ("save", true)] {
+        let server = server_with_rows(first, ":");
+        let failed = run(&server, 1, "", &SETTINGS);
+        let remark = &failed.report.verdict.violations()[0].remarks[0];
+        let flags = remark.split('`').nth(1).expect("the remark has flags");
+        let settings = flags.split(' ').filter_map(|word| word.split_once('='));
+        let control = run(&server, 1, "", &Vec::from_iter(settings.chain(SETTINGS)));
+
+        // The control has the original's events up to the power failure, and passes without testing durability.
+        let is_crash = |event: &EventKind| matches!(event, EventKind::Crash { .. });
+        let shared = failed.events.iter().position(is_crash).expect("the power has failed");
+        assert_eq!(control.events[..shared], failed.events[..shared]);
+        assert_eq!(control.events.iter().any(is_crash), has_kill, "{flags}");
+        assert_eq!(control.report.verdict, Verdict::Pass);
+        let untested = Vec::from_iter(control.report.untested_checks());
+        assert!(untested.contains(&("durability", "`limits.rows-at` replaces it")), "{untested:?}");
+    }
 }
 
 #[test]

@@ -212,6 +212,8 @@ fn end() -> impl Strategy<Value = (Limits, Expectation)> {
                 join: JoinAs::ALL[(check_max % 3) as usize],
                 idle: events_max % 2 == 0,
                 final_power_failure: events_max % 2 == 0,
+                rows_at: recovery_deadline,
+                rows_after_kill: check_max % 2 == 0,
                 events_max,
                 steps_max,
                 check_max,
