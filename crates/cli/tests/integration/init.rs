@@ -447,7 +447,7 @@ fn system_workflow_extracts_reproduce_command() {
 fn prompts_when_run_in_a_terminal() {
     let tmp = TestDir::empty("init-asked");
     let source = CHECKOUT;
-    let result = tmp.run_in_terminal("squall init", &format!("2\noar-raft\n{source}\n"));
+    let result = tmp.run_in_terminal("squall init", &format!("3\noar-raft\n{source}\n"));
     assert_eq!(result.code, 0, "{result:?}");
     assert!(result.stdout.contains("What do you want to test?"), "{result:?}");
     assert!(result.stdout.contains("squall init --system oar-raft --squall"), "{result:?}");

@@ -38,26 +38,46 @@ use project::{Files, Part, Project};
 use workflow::Revision;
 
 /// The opening question of interactive `squall init`, which offers six numbered choices.
-const FIRST_PROMPT: &str = "What do you want to test?\n  1  Squall's built-in Raft node\n  2  your own Raft \
-     library in Rust, with Squall's log, store and replies\n  3  your service on raft-rs, etcd-io/raft, openraft or hashicorp/raft\n  \
-     4  an example application on such a library, in process\n  5  any server binary, with its own storage and replies\n  6  an example \
-     Raft in Python, as a model for any language";
+const FIRST_PROMPT: &str = "What do you want to test?
+  1  a service on tokio, starting from an example that runs in process
+  2  any other server binary
+  3  Raft code in Rust that leaves its I/O to the caller
+Other ways to start:
+  4  a server on raft-rs, etcd-io/raft, openraft or hashicorp/raft
+  5  Raft code in another language, starting from an example in Python
+  6  Squall's built-in Raft node";
+
+/// The layout of `squall init --help`, which begins with the three ways to start.
+const HELP: &str = "{about}
+
+Start with what you have:
+  A service on tokio                           --in-process, for an example
+  Any other server                             --server or --observe
+  Raft code that leaves its I/O to the caller  --system or --python
+
+{usage-heading} {usage}
+
+{all-args}";
 
 /// Arguments of `squall init`.
 #[derive(Clone, Debug, Default, Args)]
+#[command(help_template = HELP)]
 #[command(group = ArgGroup::new("template").args(["observe", "in_process", "system", "python", "server"]))]
 pub(crate) struct InitArgs {
     /// The project directory. Defaults to the current directory. With --system, defaults to a new
     /// directory named after the crate.
     #[arg(value_name = "DIR")]
     directory: Option<PathBuf>,
+    /// Also create an example application on this library, and tests that simulate it in process.
+    #[arg(long, value_name = "LIBRARY")]
+    in_process: Option<InProcessLibrary>,
+    /// Create a commented description of a server binary, for `--sut server:server.toml`.
+    #[arg(long)]
+    server: bool,
     /// Add an observer, which reports Raft events, and a server description to your existing service
     /// on this library.
     #[arg(long, value_name = "LIBRARY")]
     observe: Option<Library>,
-    /// Also create an example application on this library, and tests that simulate it in process.
-    #[arg(long, value_name = "LIBRARY")]
-    in_process: Option<InProcessLibrary>,
     /// Also create a crate with this name, containing an adapter template for your Raft library and
     /// a test. It uses Squall's log, store and replies; to test your own, use --server.
     #[arg(long, value_name = "NAME", value_parser = parse_crate_name)]
@@ -66,9 +86,6 @@ pub(crate) struct InitArgs {
     /// subprocess and as a server that reports Raft events.
     #[arg(long)]
     python: bool,
-    /// Create a commented description of a server binary, for `--sut server:server.toml`.
-    #[arg(long)]
-    server: bool,
     /// The source of squall: a git URL, which CI installs it from. A generated crate also accepts a
     /// local path or a version, and a Go module a local path. Their default is the source
     /// directory that this binary was built from.
@@ -712,7 +729,7 @@ fn prompt(
     let source_question = "Source of the squall dependency (local path, git URL or version)";
 
     match &*ask(&format!("{FIRST_PROMPT}\n1 to 6"), &is_subject)? {
-        "2" => {
+        "3" => {
             let is_name = |text: &str| match text {
                 "" => Ok(()),
                 name => parse_crate_name(name).map(drop),
@@ -721,7 +738,7 @@ fn prompt(
             args.system = Some(if name.is_empty() { NAME.to_owned() } else { name });
             args.squall = Some(ask(source_question, &is_source)?);
         }
-        "4" => {
+        "1" => {
             let answer =
                 ask(&library_question::<InProcessLibrary>(), &is_library::<InProcessLibrary>)?;
             args.in_process = InProcessLibrary::from_str(&answer, false).ok();
@@ -737,12 +754,12 @@ fn prompt(
             });
         }
         choice => {
-            if choice == "3" {
+            if choice == "4" {
                 let answer = ask(&library_question::<Library>(), &is_library::<Library>)?;
                 args.observe = Library::from_str(&answer, false).ok();
             }
-            args.server = choice == "5";
-            args.python = choice == "6";
+            args.server = choice == "2";
+            args.python = choice == "5";
 
             let question = "Git URL that CI installs squall from [leave empty for no CI]";
             let address = ask(question, &|text| match text {
@@ -799,17 +816,17 @@ mod tests {
 
     #[test]
     fn answers_become_flags() {
-        assert_eq!(flags(&asked("1\n\n").0.expect("answered")), "");
-        assert_eq!(flags(&asked("5\n\n").0.expect("answered")), " --server");
-        assert_eq!(flags(&asked("6\n\n").0.expect("answered")), " --python");
-        let (args, printed) = asked("2\nMy Raft\noar-raft\n1.2\n");
+        assert_eq!(flags(&asked("6\n\n").0.expect("answered")), "");
+        assert_eq!(flags(&asked("2\n\n").0.expect("answered")), " --server");
+        assert_eq!(flags(&asked("5\n\n").0.expect("answered")), " --python");
+        let (args, printed) = asked("3\nMy Raft\noar-raft\n1.2\n");
         assert_eq!(flags(&args.expect("answered")), " --system oar-raft --squall 1.2");
         assert!(printed.contains("expected a crate name"), "{printed}");
-        assert_eq!(flags(&asked("3\netcd-raft\n\n").0.expect("answered")), " --observe etcd-raft");
-        let (args, printed) = asked("4\netcd-raft\nraft-rs\n1.2\n");
+        assert_eq!(flags(&asked("4\netcd-raft\n\n").0.expect("answered")), " --observe etcd-raft");
+        let (args, printed) = asked("1\netcd-raft\nraft-rs\n1.2\n");
         assert_eq!(flags(&args.expect("answered")), " --in-process raft-rs --squall 1.2");
         assert!(printed.contains("Enter one of these names"), "{printed}");
-        let (args, printed) = asked("9\n1\nnowhere\n");
+        let (args, printed) = asked("9\n6\nnowhere\n");
         assert!(args.is_err_and(|error| error.message.contains("nothing was written")));
         assert!(printed.contains("from 1 to 6") && printed.contains("not a URL"), "{printed}");
     }
