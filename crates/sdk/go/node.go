@@ -277,7 +277,7 @@ const (
 	Stopped      HaltReason = "stopped"      // Squall asked the node to stop.
 	Removed      HaltReason = "removed"      // The node was removed from the cluster.
 	DiskFailed   HaltReason = "disk-failed"  // A file operation failed. Squall restarts the node.
-	Exited       HaltReason = "exited"       // Like DiskFailed if it names or promptly follows a disk error.
+	Exited       HaltReason = "exited"       // Like DiskFailed if it names a disk error, or is in [System.DiskErrorExits].
 	Corrupt      HaltReason = "corrupt"      // The node's files are damaged.
 	Inconsistent HaltReason = "inconsistent" // The node's files and configuration contradict each other.
 	Library      HaltReason = "library"      // The Raft library returned a fatal error.
