@@ -35,7 +35,7 @@ const RUNTIME_ERRORS: &[&str] = &[
     "stack smashing detected",
 ];
 
-/// The phrases of the panics and exceptions that Rust, Python and JavaScript raise by themselves.
+/// The phrases of the panics and exceptions that Rust, C++, Python and JavaScript raise by themselves.
 const BUILT_IN_MESSAGES: &[&str] = &[
     // Rust
     UNWRAP_BANNER,
@@ -47,6 +47,12 @@ const BUILT_IN_MESSAGES: &[&str] = &[
     "attempt to divide by zero",
     "RefCell already ",
     "no entry found for key",
+    "removal index (is",
+    "insertion index (is",
+    "overflow when ",
+    // C++
+    "map::at",
+    "_M_range_check",
     // Python and JavaScript
     "AttributeError",
     "IndexError",
@@ -60,8 +66,13 @@ const BUILT_IN_MESSAGES: &[&str] = &[
 ];
 
 /// The phrases of assertions, to which a program may add a message of its own after a colon.
-const BARE_ASSERTIONS: &[&str] =
-    &["AssertionError", "right` failed", "entered unreachable code", "explicit panic"];
+const BARE_ASSERTIONS: &[&str] = &[
+    "AssertionError",
+    "right` failed",
+    "assertion failed: false",
+    "entered unreachable code",
+    "explicit panic",
+];
 
 /// Returns whether `text` reports an error after which no program can go on, such as a nil dereference.
 #[must_use]

@@ -16,7 +16,7 @@ const DATE_WORDS: &str = "January February March April May June July August Sept
     November December Monday Tuesday Wednesday Thursday Friday Saturday Sunday UTC GMT";
 
 /// The extensions of the source files whose paths compilers put into messages.
-const SOURCE_EXTENSIONS: [&str; 9] = ["c", "cc", "cpp", "go", "h", "hpp", "js", "py", "rs"];
+const SOURCE_EXTENSIONS: [&str; 10] = ["c", "cc", "cpp", "cxx", "go", "h", "hpp", "js", "py", "rs"];
 
 /// The endings that Squall's remark on a node's ID has in the wordings that users have stored.
 const STORED_REMARKS: [&str; 2] = ["*has the ID*formerly", "*has the ID"];

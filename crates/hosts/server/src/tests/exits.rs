@@ -81,6 +81,16 @@ fn listed_reason_is_only_exempt_soon_after_a_disk_error() {
 }
 
 #[test]
+fn thread_before_the_level_is_no_part_of_the_identity() {
+    let wording = |thread: &str| {
+        let run =
+            after_disk_error(&format!("echo '10:00:01 [{thread}] FATAL no vote'; exit 1"), "");
+        run.report.verdict.violations()[0].wording().unwrap()
+    };
+    assert_eq!(wording("main"), wording("raft-apply"));
+}
+
+#[test]
 fn fault_or_mistake_can_not_be_listed() {
     let python =
         "echo Traceback '(most recent call last):'; echo '  File \"kv.py\", line 7, in put'";

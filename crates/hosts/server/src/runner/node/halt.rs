@@ -249,36 +249,37 @@ fn exit_facts(
     }
 }
 
-/// Returns the wording by which `disk-error-exits` can list an exit, if that follows a recent disk error.
-fn wording_after_disk_error(
-    machine: &NodeMachine,
-    words: &LastWords,
-    exit: &Exit,
-) -> Option<Wording> {
+/// Returns the text by which `disk-error-exits` can list an exit, if that follows a recent disk error.
+fn declaration(machine: &NodeMachine, words: &LastWords, exit: &Exit) -> Option<String> {
     let age = machine.kernel.now() - machine.log.borrow().disk_error_at?;
     if age > MAX_SHUTDOWN_TIME {
         return None;
     }
-    words.declarable_wording(exit, machine.kernel.fatal_fault().is_some())
+    words.declaration(exit, machine.kernel.fatal_fault().is_some())
 }
 
 /// Returns whether the process has had a disk error, and its reason names it or is listed as a response.
 fn is_due_to_disk(machine: &NodeMachine, words: &LastWords, exit: &Exit) -> bool {
     let listed = &machine.deployment.config.description.expected_exits.after_disk_error;
-    let is_listed = wording_after_disk_error(machine, words, exit)
-        .is_some_and(|wording| listed.iter().any(|text| wording.fits(text)));
+
+    // A wording ignores numbers, but an exit without a reason is only identified by its status.
+    let is_listed = match declaration(machine, words, exit) {
+        Some(status) if status == exit.to_string() => listed.contains(&status),
+        Some(text) => listed.iter().any(|entry| Wording::from_text(&text).fits(entry)),
+        None => false,
+    };
     is_listed || machine.log.borrow().disk_error_at.is_some() && words.names_disk_error()
 }
 
 /// Returns the remark with the line that would make an exit exempt, if it may be a response to a disk error.
 fn advise_declaration(machine: &NodeMachine, words: &LastWords, exit: &Exit) -> Option<String> {
-    let wording = wording_after_disk_error(machine, words, exit)?;
+    let addition = declaration(machine, words, exit)?;
     if is_due_to_disk(machine, words, exit) {
         return None;
     }
 
     let listed = &machine.deployment.config.description.expected_exits.after_disk_error;
-    let texts = listed.iter().map(String::as_str).chain([wording.as_str()]);
+    let texts = listed.iter().map(String::as_str).chain([addition.as_str()]);
     let texts = Vec::from_iter(texts.map(|text| serde_json::Value::from(text).to_string()));
     Some(format!(
         "The process has just had a disk error, but its reason doesn't name that. If its code shows that \

@@ -39,7 +39,9 @@ impl LastWords {
             Exit::Endless(_) => HaltReason::Hung,
             Exit::OutOfMemory(_) => HaltReason::OutOfMemory,
             Exit::Unsupported(_) => HaltReason::Unsupported,
-            _ if has_faulted || has_failed && self.has(is_runtime_error) => HaltReason::Crashed,
+            _ if has_faulted || has_failed && self.has(reports_runtime_error) => {
+                HaltReason::Crashed
+            }
             _ if is_abort(exit) || has_failed && self.has(is_panic) => HaltReason::Aborted,
             Exit::Status(_) | Exit::Signal(_) => HaltReason::Exited,
         }
@@ -72,10 +74,10 @@ impl LastWords {
         !self.is_mistake() && self.message().iter().any(|line| DiskError::is_named_in(line))
     }
 
-    /// Returns the wording by which `disk-error-exits` can list this exit, unless it must always fail.
+    /// Returns the text by which `disk-error-exits` can list this exit, unless it must always fail.
     ///
-    /// That is the wording of the reason from after its timestamp, or of the exit status if there is none.
-    pub(crate) fn declarable_wording(&self, exit: &Exit, has_faulted: bool) -> Option<Wording> {
+    /// That is the wording of the reason from after its timestamp, or the exit status if there is none.
+    pub(crate) fn declaration(&self, exit: &Exit, has_faulted: bool) -> Option<String> {
         let is_deliberate =
             matches!(self.halt_reason(exit, has_faulted), HaltReason::Exited | HaltReason::Aborted);
         if !is_deliberate || self.is_mistake() {
@@ -86,7 +88,7 @@ impl LastWords {
         let message = self.message().join(LINE_SEPARATOR);
         let message = message.split(",\"stacktrace\":").next().unwrap_or_default();
         let wording = Wording::of(&abridge(without_timestamp(message), MAX_QUOTED_LETTERS));
-        Some(if wording.as_str().is_empty() { Wording::of(&exit.to_string()) } else { wording })
+        Some(if wording.as_str().is_empty() { exit.to_string() } else { wording.to_string() })
     }
 
     /// Returns whether an exception with a stack trace has directly preceded the exit.
@@ -132,6 +134,11 @@ impl LastWords {
     }
 }
 
+/// Returns whether `line` is a runtime's report of an error. A line with a level is the server's own.
+fn reports_runtime_error(line: &str) -> bool {
+    is_runtime_error(line) && Level::of(line).is_none()
+}
+
 pub(crate) fn has_fatal_level(line: &str) -> bool {
     Level::of(line) == Some(Level::Fatal)
 }
@@ -139,12 +146,10 @@ pub(crate) fn has_fatal_level(line: &str) -> bool {
 /// Returns a line of plain text from after its time of day. The words before that, such as the role of a
 /// node, may differ between two occurrences of a message.
 fn without_timestamp(line: &str) -> &str {
-    const MAX_WORDS: usize = 5;
-
-    let is_time = |word: &&str| {
-        word.matches(':').count() >= 2 && !word.contains(|c: char| c.is_lowercase() || c == '|')
-    };
-    let time = line.split_whitespace().take(MAX_WORDS).find(is_time);
+    // In this shape, a time differs from an address with a port.
+    let is_time = |word: &&str| word.replace(|c: char| c.is_ascii_digit(), "0").contains("0:00:00");
+    let is_heading = |word: &&str| word.contains(char::is_numeric) || Wording::is_date(word);
+    let time = line.split_whitespace().take_while(is_heading).find(is_time);
     time.and_then(|time| line.split_once(time)).map_or(line, |(_, message)| message)
 }
 

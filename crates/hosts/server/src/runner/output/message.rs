@@ -163,6 +163,7 @@ impl Output<'_> {
         let previous = self.lines[index - 1];
         let line = self.lines[index];
         let next = self.lines.get(index + 1).copied().unwrap_or_default();
+        let is_same_write = self.times[index] == self.times[index - 1];
 
         // Some servers indent their whole log, and Python indents all of a group of exceptions.
         let has_timestamp = line.trim_start().bytes().take(2).all(|byte| byte.is_ascii_digit());
@@ -175,7 +176,9 @@ impl Output<'_> {
         let is_link =
             |line: &str| line.starts_with(DIRECT_CAUSE) || line.starts_with(INDIRECT_CAUSE);
         if line.starts_with(TRACEBACK) {
-            return is_link(previous) || previous.starts_with(EXCEPTION_BANNER);
+            // A warning and the exception that it has handled are logged in one write.
+            let is_handled = Level::of(previous) == Some(Level::Harmless) && is_same_write;
+            return is_link(previous) || previous.starts_with(EXCEPTION_BANNER) || is_handled;
         }
         let is_python =
             self.lines[start..index].iter().take(2).any(|line| line.starts_with(TRACEBACK));
@@ -190,7 +193,6 @@ impl Output<'_> {
             return false;
         }
 
-        let is_same_write = self.times[index] == self.times[index - 1];
         if is_java_frame(next) {
             return is_fatal || is_same_write && Level::of(head).is_some();
         }
@@ -251,7 +253,7 @@ fn begins_stack(line: &str, next: &str) -> bool {
 
 /// Returns the lines of a `record` without its stack traces.
 fn message(record: &[&str]) -> Vec<String> {
-    let mut lines = vec![without_thread(record[0]).to_owned()];
+    let mut lines = vec![mask_thread_column(without_thread(record[0]))];
     for (index, line) in record.iter().enumerate().skip(1) {
         if begins_stack(line, record.get(index + 1).copied().unwrap_or_default()) {
             break;
@@ -267,6 +269,20 @@ fn message(record: &[&str]) -> Vec<String> {
         }
     }
     lines
+}
+
+/// Replaces the name in the brackets before a line's level with a `*`. Java's logging libraries put the
+/// thread there, as in `10:00:01 [raft-apply] FATAL no vote`, and any thread may meet the same bug.
+fn mask_thread_column(line: &str) -> String {
+    if let Some((time, rest)) = line.split_once('[')
+        && let Some((name, message)) = rest.split_once("] ")
+        && !time.contains(char::is_lowercase)
+        && name.starts_with(char::is_alphabetic)
+        && message.split(' ').next().and_then(Level::named).is_some()
+    {
+        return format!("{time}[*] {message}");
+    }
+    line.to_owned()
 }
 
 /// Returns the message of a `record` that is a traceback of Python: its last exception, and those from which
