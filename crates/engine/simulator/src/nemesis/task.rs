@@ -4,7 +4,7 @@ use squall_scenario::{FaultTarget, Task};
 use squall_system::NodeSet;
 use squall_trace::FaultDetail;
 
-use super::{Inject, Injection, Injector, StartResult, pick_one};
+use super::{Inject, Injection, Injector, StartResult};
 use crate::operator::Job;
 use crate::recorder::missed::MissReason;
 
@@ -16,18 +16,25 @@ impl Inject for Task {
             _ => injector.world.tier_nodes(),
         };
         let targets = injector.targets_except(self.target, excluded, &mut injection.stream);
-        let node = pick_one(targets, &mut injection.stream);
-        let node = node.ok_or_else(|| injector.miss_reason(self.target))?;
+        if targets.is_empty() {
+            return Err(injector.miss_reason(self.target));
+        }
 
         let fault = injector.world.fault_id(injection.number);
         let Some(operator) = &mut injector.cluster.operator else {
             return Err(MissReason::Unsupported("only a server binary has tasks"));
         };
-        if !operator.assign(Job::Task { name: self.name.clone(), node, fault }) {
+        let mut started = NodeSet::EMPTY;
+        for node in targets.iter() {
+            if operator.assign(Job::Task { name: self.name.clone(), node, fault }) {
+                started.insert(node);
+            }
+        }
+        if started.is_empty() {
             return Err(MissReason::TaskRunning);
         }
 
-        let detail = FaultDetail::for_nodes(self.name.clone(), [node].into_iter().collect());
+        let detail = FaultDetail::for_nodes(self.name.clone(), started);
         injector.fault_started(injection.number, detail);
         Ok(())
     }
