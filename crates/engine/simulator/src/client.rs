@@ -333,7 +333,7 @@ impl Client {
             None => self.begin_operation(world),
             Some(operation) if now >= operation.deadline => self.operation_timed_out(world),
             Some(operation) if operation.waiting_for == WaitingFor::Retry => self.attempt(world),
-            Some(_) => self.attempt_timed_out(world),
+            Some(_) => self.handle_unknown_outcome(world, "timeout"),
         }
     }
 

@@ -163,25 +163,26 @@ impl Client {
             // may still make the operation ambiguous.
             Reply::Failed(refusal) if is_latest => self.handle_refusal(world, from, refusal, cause),
             Reply::Failed(_) => {}
-            Reply::Unknown(_) if is_latest => self.attempt_timed_out(world),
+            Reply::Unknown(reason) if is_latest => self.handle_unknown_outcome(world, reason),
             Reply::Unknown(_) => {
                 operation.ambiguous |= operation.waiting_for != WaitingFor::Session
             }
         }
     }
 
-    /// Handles an attempt that timed out or whose reply reported an unknown outcome.
-    pub(super) fn attempt_timed_out(&mut self, world: &mut World<'_>) {
+    /// Handles an attempt that timed out or whose reply reported an unknown outcome. If that ends the
+    /// operation, the history records the `reason`.
+    pub(super) fn handle_unknown_outcome(&mut self, world: &mut World<'_>, reason: &'static str) {
         let operation = self.operation();
         if operation.replica.is_some() {
-            return self.give_up(world, "timeout");
+            return self.give_up(world, reason);
         }
 
         // The attempt may still take effect, so only a session makes it safe to repeat a write.
         if operation.waiting_for == WaitingFor::Reply {
             operation.ambiguous = true;
             if !operation.op.is_read() && operation.session.is_none() {
-                return self.give_up(world, "timeout");
+                return self.give_up(world, reason);
             }
         }
 
