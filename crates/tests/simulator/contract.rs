@@ -125,6 +125,21 @@ fn resources_are_only_checked_for_a_system_that_asks() {
     }
 }
 
+#[test]
+fn unanswered_requests_are_named_as_not_tested_unless_the_system_always_replies() {
+    let text = "about = 'a test'\nlimits.duration = '500ms'";
+    let scenario = squall_scenario::parse_scenario("test.toml", text, &[]).unwrap();
+    for always_replies in [true, false] {
+        let contract = Contract { capabilities: Capabilities { always_replies, ..ALL }, ..FULL };
+        let (report, _) = run(&scenario, contract, contract, true, 1);
+
+        let notes = Vec::from_iter(report.account().notes.iter().map(ToString::to_string));
+        let gap =
+            "not tested, because the system does not declare `always-replies`: liveness/no-answer";
+        assert_eq!(notes.iter().any(|note| note == gap), !always_replies, "{notes:?}");
+    }
+}
+
 /// Runs every built-in scenario under every contract, with and without Raft events. Returns all
 /// failures and contract breaches.
 fn failures(seeds: std::ops::Range<u64>, fault_phase: Option<u64>) -> Vec<String> {

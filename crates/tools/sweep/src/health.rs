@@ -1,8 +1,10 @@
 //! The gaps of a sweep whose runs have tested too little, although none has failed.
 
+use squall_trace::account::CheckTotals;
+
 use crate::format::format_count;
 use crate::record::{KNOWN_COMPLETE_COUNTER, SUCCESSFUL_WRITES_COUNTER, WRITES_COUNTER};
-use crate::summary::{ALL_KNOWN, NO_WRITE, ScenarioSummary, SweepSummary};
+use crate::summary::{ALL_KNOWN, NO_WORKLOAD, NO_WRITE, ScenarioSummary, SweepSummary};
 
 /// The number of runs that an unfinished scenario needs before a [`Gap`] counts against it.
 const MIN_RUNS: u64 = 3;
@@ -32,7 +34,28 @@ pub(crate) fn gaps(summary: &SweepSummary) -> Vec<Gap> {
     for scenario in seeded {
         gaps.extend(gaps_of(summary, &scenario.name, &[scenario], summary.seeds.count()));
     }
+    gaps.extend(missing_workload(summary));
     gaps
+}
+
+/// Returns a gap if a server's workload has not run anywhere in a sweep with the basic tests, one of which
+/// is meant to run it. Random seeds alone may all leave it out by chance, so they only get a note.
+fn missing_workload(summary: &SweepSummary) -> Option<Gap> {
+    let mut scenarios = summary.scenarios.iter();
+    let has_run = scenarios.any(|one| one.tested.runs_without(CheckTotals::WORKLOAD) < one.run);
+    let has_basic_tests = summary.scenarios.iter().any(|one| one.basic && one.run > 0);
+
+    // A failure may have stopped the sweep before that test.
+    if has_run || !has_basic_tests || summary.failures().next().is_some() {
+        return None;
+    }
+    Some(Gap {
+        scenario: "the basic tests".to_owned(),
+        signature: NO_WORKLOAD,
+        title: "the `workload` never ran",
+        message: "every run has left it out, so its checks were not made".to_owned(),
+        is_conclusive: !summary.chunks.is_shard,
+    })
 }
 
 /// Returns the gaps in the runs of `scenarios`, which have the given `name` and `planned` runs.

@@ -33,6 +33,9 @@ pub(crate) const ALL_KNOWN: &str = "known/every-run";
 /// The failure signature reported when no write has succeeded in any run of a scenario.
 pub(crate) const NO_WRITE: &str = "writes/none-succeeded";
 
+/// The failure signature reported when no run of a sweep with basic tests has run the server's workload.
+pub(crate) const NO_WORKLOAD: &str = "workload/never-ran";
+
 /// Every sweep-level failure signature, with its description.
 pub const WORKER_FAILURE_SIGNATURES: &[(&str, &str)] = &[
     (RecoveryBounds::FAILURE_SIGNATURE, "a recovery time exceeded the limit in `expect.recovery`"),
@@ -40,6 +43,7 @@ pub const WORKER_FAILURE_SIGNATURES: &[(&str, &str)] = &[
     (NOT_REACHED, "a coverage point listed in `[require]` was not reached by any seed"),
     (ALL_KNOWN, "every run of a scenario ended at a known failure, before its final checks"),
     (NO_WRITE, "the clients sent writes, but none succeeded in any run of a scenario"),
+    (NO_WORKLOAD, "a server has a `workload`, but no basic test or seed of the sweep has run it"),
     (FAULTS_NOT_TESTED, "the system supports none of the scenario's faults, so none was injected"),
 ];
 

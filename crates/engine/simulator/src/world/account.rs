@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use squall_checker::liveness::LivenessNote;
 use squall_scenario::Scenario;
-use squall_system::ReadMode;
+use squall_system::{Capabilities, ReadMode};
 use squall_trace::account::{
     Account, CheckTotals, Extent, Note, NoteKind, Observation, ObservationTotals, ScenarioTotals,
 };
@@ -34,11 +34,13 @@ pub struct RunSetup {
     pub limits: Vec<Note>,
     /// The keys of the workarounds that are on.
     pub workarounds: Vec<&'static str>,
+    /// The reason why a request that is never answered passes, if it does. It follows "because".
+    pub why_answers_are_unchecked: Option<&'static str>,
 }
 
 impl RunSetup {
-    /// Describes a run of `scenario`, which has been restricted to what the system supports.
-    pub(super) fn new(scenario: &Scenario, seed: u64) -> Self {
+    /// Describes a run of `scenario`, which has been restricted to the system's `capabilities`.
+    pub(super) fn new(scenario: &Scenario, seed: u64, capabilities: Capabilities) -> Self {
         let settings = scenario.node_settings();
         let optional_checks = [
             (CheckId::Lease, settings.read_mode == ReadMode::Lease),
@@ -62,6 +64,8 @@ impl RunSetup {
             unused_checks: unused.map(|(check, _)| check).collect(),
             limits,
             workarounds: Vec::new(),
+            why_answers_are_unchecked: (!capabilities.always_replies)
+                .then_some("the system does not declare `always-replies`"),
         }
     }
 }
@@ -132,7 +136,8 @@ impl RunReport {
 
         let unsupported = self.unsupported.keys().map(|feature| (feature.reason, &*feature.item));
         let workarounds = self.setup.workarounds.iter().map(|key| (CheckTotals::WORKAROUNDS, *key));
-        for (reason, item) in unsupported.chain(workarounds) {
+        let answers = self.setup.why_answers_are_unchecked.map(|why| (why, CheckTotals::NO_ANSWER));
+        for (reason, item) in unsupported.chain(workarounds).chain(answers) {
             totals.not_tested.entry(reason.to_owned()).or_default().insert(item.to_owned(), 1);
         }
 

@@ -42,6 +42,18 @@ impl CheckTotals {
     /// The reason in `untested_checks` for a check of a feature that the run didn't have.
     pub const UNUSED: &str = "not declared or not used";
 
+    /// The item in `not_tested` for a run that has left out the user's workload.
+    pub const WORKLOAD: &str = "workload";
+
+    /// The item in `not_tested` for a run in which a request that is never answered passes.
+    pub const NO_ANSWER: &str = "liveness/no-answer";
+
+    /// Returns the number of runs that have left out an `item` of `not_tested`, for any reason.
+    #[must_use]
+    pub fn runs_without(&self, item: &str) -> u64 {
+        self.not_tested.values().filter_map(|items| items.get(item)).sum()
+    }
+
     /// Adds the totals of other runs.
     pub fn add(&mut self, other: &CheckTotals) {
         // Only the limits that both sides have remain. A side without any check has no finished run.
@@ -253,19 +265,37 @@ impl ScenarioTotals {
         self.health.keys().any(|(_, result)| result.is_gap() && result.reason() == Some(reason))
     }
 
-    /// Lists the workarounds, and the settings and faults that the system doesn't support.
+    /// Lists the workarounds, the settings and faults that the system doesn't support, and the checks
+    /// that were off.
     fn describe_unsupported(&self) -> Vec<Note> {
         let mut notes = Vec::new();
+        let runs_with = |item| self.runs.saturating_sub(self.tested.runs_without(item));
+
+        let workload_runs = runs_with(CheckTotals::WORKLOAD);
+        if (1..self.runs).contains(&workload_runs) {
+            let text = format!("the `workload` ran in {workload_runs} of {} runs", self.runs);
+            notes.push(Note::sentence(NoteKind::OwnCheck, text));
+        }
+
         for (reason, items) in &self.tested.not_tested {
+            let because = format!("not tested, because {reason}");
             let (kind, heading) = match reason.as_str() {
                 CheckTotals::WORKAROUNDS => (NoteKind::Workaround, WORKAROUND_WARNING.into()),
                 Contract::SUPPLIED_BY_KIT => {
                     (NoteKind::CheckOff, "not tested (supplied by squall-kit)".into())
                 }
-                _ if items.contains_key("workload") => {
-                    (NoteKind::OwnCheck, format!("not tested, because {reason}"))
+                // These two are no gaps if other runs have made up for them.
+                _ if items.contains_key(CheckTotals::WORKLOAD) => match workload_runs {
+                    0 => (NoteKind::OwnCheck, because),
+                    _ => continue,
+                },
+                _ if items.contains_key(CheckTotals::NO_ANSWER) => {
+                    match runs_with(CheckTotals::NO_ANSWER) {
+                        0 => (NoteKind::Minor, because),
+                        _ => continue,
+                    }
                 }
-                _ => (NoteKind::Unused, format!("not tested, because {reason}")),
+                _ => (NoteKind::Unused, because),
             };
             notes.extend(Note::list(kind, heading, items.keys()));
         }

@@ -766,3 +766,29 @@ fn summary_names_the_longest_outage_with_its_seed() {
         assert!(report.contains("20 s (b seed 1, the longest of 5 such runs)"), "{report}");
     }
 }
+
+#[test]
+fn sweep_with_basic_tests_is_no_pass_unless_some_run_has_had_the_workload() {
+    let verdict = |has_basic_test: bool, runs_without_workload: usize| {
+        let mut manifest = manifest(&["a", "b"], Seeds::Range { first: 1, end: 2 }, 1);
+        manifest.scenarios[0].basic = has_basic_test;
+
+        let mut texts = Vec::new();
+        for (chunk, name) in (0..).zip(["a", "b"]) {
+            let mut run = RunTotals { seed: 1, ..RunTotals::default() };
+            if texts.len() < runs_without_workload {
+                let items = [("workload".to_owned(), 1)].into();
+                run.totals.tested.not_tested.insert("it is off".to_owned(), items);
+            }
+
+            let mut record = ChunkRecord::new(&manifest.id, chunk, name, 1);
+            record.push_run(run);
+            texts.push(record.to_json_lines());
+        }
+        summarize(&manifest, &texts).verdict
+    };
+
+    assert_eq!(verdict(true, 2), TestVerdict::Untested);
+    assert_eq!(verdict(true, 1), TestVerdict::Pass);
+    assert_eq!(verdict(false, 2), TestVerdict::Pass);
+}
