@@ -614,9 +614,9 @@ fn default_sweep_runs_each_basic_test_once_before_its_seeds() {
     // The shards divide the tests between them, and a resumed shard repeats none.
     let shards = ["1/2", "2/2", "1/2 --resume"]
         .map(|shard| run(&format!("sweep --seeds 7..7 --out s --shard {shard}")).stderr);
-    assert_eq!(shards.each_ref().map(|log| log.matches("  ok  ").count()), [2, 2, 0], "{shards:?}");
+    assert_eq!(shards.each_ref().map(|log| log.matches("  ok  ").count()), [3, 2, 0], "{shards:?}");
     let merged = crate::sweep::run(&tmp, "sweep merge s --junit s.xml");
-    assert!(merged.code == 0 && merged.stdout.contains("4 of 4 tests passed"), "{merged:?}");
+    assert!(merged.code == 0 && merged.stdout.contains("5 of 5 tests passed"), "{merged:?}");
     assert!(std::fs::read_to_string(tmp.path("s.xml")).unwrap().contains("graceful-stop (kv)"));
 
     // With a manifest, the sweep knows its tests however early the budget runs out.

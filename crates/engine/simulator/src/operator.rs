@@ -110,6 +110,9 @@ pub enum Job {
     },
     /// Runs each task whose latest run has failed on these nodes in turn, until it succeeds.
     RepeatTasks(NodeSet),
+    /// Follows a long pause, in which the operator's credentials may have expired. Repeats the action that
+    /// follows the start of each of these voters, and leaves all tasks to [`RepeatTasks`](Job::RepeatTasks).
+    Resume(NodeSet),
     /// Starts the command with which the user examines a replay. On a node, it starts at the next turn.
     Command,
     /// Stalls one of a node's threads, or with `None`, lets it continue at the node's next turn.

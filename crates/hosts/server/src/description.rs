@@ -7,9 +7,10 @@ mod reader;
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
+use squall_posix::net::address_of;
 use squall_scenario::Scenario;
 use squall_scenario::{ClusterOptions, TierName};
-use squall_system::options::OptionValue;
+use squall_system::options::{OptionValue, SECOND};
 use squall_system::server_contract::Replacement;
 use squall_system::{Capabilities, Nanos, NodeId, NodeSet, OptionSpec, RaftEventKind, Role};
 
@@ -17,8 +18,11 @@ use crate::Error;
 use crate::layout::{HERE, LINKS, Layout};
 use crate::operations::{Endpoint, Operations};
 use crate::raft_events::DeclaredEvents;
-use crate::template::Placeholder::{self, Cluster, Here, Nodes, Peers, Seconds};
+use crate::template::Placeholder::{self, Cluster, Healthy, Here, Nodes, Peers, Seconds};
 use crate::template::{Pattern, Scope, Template, describe_node};
+
+/// The time for which the basic test `expiry` pauses the cluster, unless the description shortens it.
+pub(crate) const EXPIRY_PAUSE: Nanos = 3600 * SECOND;
 
 /// The length of a workload's default values, which every server must accept.
 pub(crate) const USUAL_VALUE_BYTES: u32 = 16;
@@ -69,6 +73,8 @@ pub(crate) struct Description {
     pub(crate) election_timeout: Nanos,
     /// The recovery deadline, if the description sets one.
     pub(crate) recovery_deadline: Option<Nanos>,
+    /// The length of the pause in which everything expires, if the description sets it.
+    pub(crate) max_pause: Option<Nanos>,
     pub(crate) timer_slack: Option<Nanos>,
     pub(crate) min_nodes: u64,
     pub(crate) max_nodes: u64,
@@ -94,6 +100,7 @@ pub(crate) struct Description {
     pub(crate) interface: Interface,
     /// Whether reads may be stale, if the description says.
     pub(crate) stale_reads: Option<bool>,
+    pub(crate) always_replies: bool,
     pub(crate) max_value_bytes: Option<u32>,
     pub(crate) actions: Actions,
 }
@@ -207,6 +214,14 @@ pub(crate) struct Subject {
     pub(crate) members: NodeSet,
     /// The value of `{seconds}`.
     pub(crate) seconds: u64,
+    /// The nodes in `{healthy}`.
+    pub(crate) healthy: NodeSet,
+}
+
+impl Subject {
+    pub(crate) fn new(node: NodeId, members: NodeSet) -> Self {
+        Subject { node, members, seconds: 0, healthy: members }
+    }
 }
 
 impl Description {
@@ -281,11 +296,14 @@ impl Description {
 
     /// Returns the value of one of the placeholders that commands can contain.
     pub(crate) fn value(&self, subject: Subject, placeholder: Placeholder) -> String {
-        let Subject { node, members, seconds } = subject;
+        let Subject { node, members, seconds, healthy } = subject;
         match placeholder {
             Nodes => members.len().to_string(),
             Cluster => self.list_members(members.iter()),
             Peers => self.list_members(members.iter().filter(|member| *member != node)),
+            Healthy => {
+                Vec::from_iter(healthy.iter().map(|node| address_of(node).to_string())).join(",")
+            }
             Here => HERE.to_owned(),
             Seconds => seconds.to_string(),
             _ => describe_node(node, placeholder).unwrap_or_default(),
@@ -347,6 +365,16 @@ impl Description {
     /// Returns whether the `workload` is the only client. It is written for the usual cluster.
     pub(crate) fn needs_workload(&self) -> bool {
         self.actions.workload.is_some() && !self.has_clients()
+    }
+
+    /// Returns the reason why no run can require an answer to each request, if there is one.
+    pub(crate) fn why_answers_are_unchecked(&self) -> Option<&'static str> {
+        match self.interface {
+            Interface::None => Some("the server has no clients"),
+            Interface::Program(..) => Some("a client program hides its connections"),
+            Interface::Http(_) if !self.always_replies => Some("`always-replies` is false"),
+            Interface::Http(_) => None,
+        }
     }
 
     pub(crate) fn has_stale_reads(&self) -> bool {

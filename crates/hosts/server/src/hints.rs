@@ -12,11 +12,16 @@ use squall_scenario::Scenario;
 use squall_simulator::{Liveness, RunReport};
 use squall_system::diagnostics::format_truncated;
 use squall_system::{NodeSet, Output, RaftEventKinds, Value};
-use squall_trace::{CheckId, Event, EventKind, Phase, Verdict};
+use squall_trace::{CheckId, Event, EventKind, FaultKind, Phase, Verdict};
 
 use crate::description::{Description, USUAL_VALUE_BYTES};
 
 const MAX_RESPONSE_BYTES: usize = 120;
+
+const LONG_PAUSE: &str = "all nodes were paused, so that everything expires; if the server can't \
+                          survive that by design, shorten the pause (`max-pause`)";
+
+const LOST_NODE: &str = "this test loses a node, so `check` must only ask those in `{healthy}`";
 
 /// A part of the description that a [basic test](crate::BasicTest) puts to use, and that may
 /// therefore explain its failure.
@@ -39,6 +44,12 @@ pub(crate) enum Hint {
     PreviousCommand,
     /// The chosen `settings`, if the cluster doesn't even work before the faults.
     Settings,
+    /// `always-replies`, if a request has never been answered.
+    NoAnswer,
+    /// `max-pause`, if the run has got as far as its pause, and no known failure explains it.
+    Pause,
+    /// `{healthy}`, if the final check has failed in a test that loses a node for good.
+    LostNode,
 }
 
 /// The facts about a run, up to its final power failure, from which the hints follow.
@@ -51,6 +62,8 @@ pub(crate) struct Observations {
     are_faults_over: bool,
     /// Whether a membership change has only succeeded after the faults.
     has_late_change: bool,
+    /// Whether the whole cluster has been paused after the faults.
+    has_long_pause: bool,
     is_health_checked: bool,
     /// The nodes that have started after a fault or to join the cluster, and have not become ready since.
     unready: NodeSet,
@@ -64,6 +77,9 @@ impl Observations {
             _ if self.is_health_checked => {}
             EventKind::Phase { name: Phase::DurabilityCheck } => self.is_health_checked = true,
             EventKind::Phase { name: Phase::Recovery } => self.are_faults_over = true,
+            EventKind::FaultStart { kind: FaultKind::Pause, .. } if self.are_faults_over => {
+                self.has_long_pause = true;
+            }
             EventKind::FaultStart { .. } => self.has_faults = true,
             EventKind::Formed {} => self.is_formed = true,
             EventKind::Raft { raft_event, .. } => self.raft_events.insert(raft_event.kind()),
@@ -100,6 +116,12 @@ impl Observations {
         let has_worked = self.is_formed && (has_written || !description.has_clients());
         let is_failed_start = !has_worked && !self.has_faults;
 
+        let first = report.verdict.violations().first();
+        let is_known = first.is_some_and(|found| found.status.known_as().is_some());
+        let is_unanswered = first.is_some_and(|found| found.is(Liveness::NoAnswer));
+        let is_from_check =
+            first.is_some_and(|found| found.signature.starts_with("sut/assertion#check"));
+
         let mut text = hints.iter().find_map(|hint| match *hint {
             Hint::Request(tables) => self.describe_change(tables),
             Hint::SlowChanges if self.has_late_change && self.responses.is_empty() => {
@@ -114,6 +136,12 @@ impl Observations {
                 Some("the server works, but not with `previous-command`".to_owned())
             }
             Hint::Settings if is_failed_start => Some(describe_settings(description, scenario)),
+            Hint::NoAnswer if is_unanswered => {
+                let readings = bug_or_limit("always-replies = false");
+                Some(format!("a client was left waiting on an open connection, {readings}"))
+            }
+            Hint::Pause if self.has_long_pause && !is_known => Some(LONG_PAUSE.to_owned()),
+            Hint::LostNode if is_from_check => Some(LOST_NODE.to_owned()),
             _ => None,
         });
 

@@ -8,6 +8,7 @@ use squall_scenario::format_duration;
 use squall_trace::account::{Note, NoteKind};
 
 use crate::Server;
+use crate::description::EXPIRY_PAUSE;
 
 squall_system::named! {
     /// A key of a description that relaxes a check, or that keeps a situation from being tested.
@@ -32,6 +33,10 @@ squall_system::named! {
         TimerSlack = "timer-slack",
         /// A stall may last longer than usual.
         RecoveryDeadline = "recovery-deadline",
+        /// Whatever lasts longer than this pause never expires.
+        MaxPause = "max-pause",
+        /// A request may go unanswered.
+        AlwaysReplies = "always-replies",
         /// Reads need not be linearizable.
         StaleReads = "stale-reads",
         /// A node may become a member without a request.
@@ -154,6 +159,13 @@ impl Server {
                 let deadline = description.recovery_deadline?;
                 let text = format!("`{name} = \"{}\"`", format_duration(deadline));
                 (deadline > self.default_patience()).then_some(text)
+            }
+            RelaxingKey::MaxPause => {
+                let pause = description.max_pause.filter(|pause| *pause < EXPIRY_PAUSE)?;
+                Some(format!("`{name} = \"{}\"`", format_duration(pause)))
+            }
+            RelaxingKey::AlwaysReplies => {
+                (!description.always_replies).then(|| format!("`{name} = false`"))
             }
             RelaxingKey::FirstStartFaults => {
                 (!description.allows_first_start_faults).then(|| format!("`{name} = false`"))

@@ -23,6 +23,8 @@ squall_system::named! {
         Cluster = "cluster",
         /// The entries of `{cluster}` for all members but the node itself.
         Peers = "peers",
+        /// The addresses of the voters that owe an answer to the final check, separated by commas.
+        Healthy = "healthy",
         /// The directory that contains the description.
         Here = "here",
         /// The number of seconds for which faults will go on.

@@ -1,5 +1,6 @@
 //! Runs the `server-fixture` example in the simulator.
 
+mod answers;
 mod basic;
 mod connections;
 mod cost;
@@ -7,12 +8,14 @@ mod defects;
 mod duties;
 mod exemptions;
 mod exits;
+mod expiry;
 mod faults;
 mod functions;
 mod host;
 mod log;
 mod openraft;
 mod operator;
+mod own_checks;
 mod portable;
 mod procedures;
 mod raft_events;

@@ -47,6 +47,9 @@ pub struct ServerContract {
     pub serves_clients: Option<NodeSet>,
     /// The time that a server's operator may need to form the cluster without faults, in nanoseconds.
     pub time_to_form: Nanos,
+    /// The time for which the recovered cluster is paused, so that its leases and sessions expire, in
+    /// nanoseconds. 0 means no pause.
+    pub expiry_pause: Nanos,
     /// The kinds of operation that every serving node performs in a cluster without faults, or `None`
     /// if they are unknown.
     pub common_operations: Option<OpKinds>,
@@ -70,6 +73,7 @@ impl ServerContract {
         digest: false,
         serves_clients: None,
         time_to_form: 0,
+        expiry_pause: 0,
         common_operations: None,
         follower_refusal: None,
     };

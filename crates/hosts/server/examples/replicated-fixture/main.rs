@@ -345,7 +345,12 @@ impl Frontend {
         let Some(node) = &self.node else { return Response::new(REFUSED, "not a voter") };
         let (sender, response) = mpsc::channel();
         let _ = node.send(Input::Request(request, sender));
-        response.recv().unwrap_or(Response::new(UNKNOWN, "lost the leadership"))
+
+        let response = response.recv();
+        while response.is_err() && has("forgets-clients") {
+            thread::park();
+        }
+        response.unwrap_or(Response::new(UNKNOWN, "lost the leadership"))
     }
 }
 

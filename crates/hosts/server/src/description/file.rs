@@ -161,6 +161,9 @@ pub(super) struct DescriptionFile {
     /// the default of a scenario's `limits.recovery-deadline`. Default: 60 s, or more for a slow
     /// server.
     pub(super) recovery_deadline: Option<Text>,
+    /// The time for which the basic test `expiry` pauses the cluster, such as "10m". Shorten it if the
+    /// server can't survive an hour by design, for example because a token from `init` expires. Default: "1h".
+    pub(super) max_pause: Option<Text>,
     /// The time by which an idle thread's timers may be late, such as "20ms". It makes a server with
     /// fast timers cheaper, but slows down one that counts their ticks. Default: none.
     pub(super) timer_slack: Option<Text>,
@@ -255,6 +258,9 @@ pub(super) struct DescriptionFile {
     /// written, and every replica must catch up with the acknowledged writes. Required if a node
     /// that is cut off still serves reads.
     pub(super) stale_reads: Option<bool>,
+    /// Whether the server answers each HTTP request or closes its connection, if the client keeps waiting.
+    /// Set it to false if a request may hang by design, which turns off `liveness/no-answer`. Default: true.
+    pub(super) always_replies: Option<bool>,
     /// The length of the largest value that the server accepts. Clients write no longer values, and
     /// every other size must work. The usual values of 16 bytes must always work.
     pub(super) max_value_bytes: Option<u32>,
@@ -302,6 +308,7 @@ pub(super) struct DescriptionFile {
     /// Runs once during the faults, which last for {seconds} more seconds, and must succeed.
     pub(super) workload: Option<ActionTable>,
     /// Runs at the end, and must succeed. /squall/nodes/n1 is a copy of the data directory of n1.
+    /// {healthy} lists the addresses of the voters that owe an answer, and {ip} is the first of them.
     pub(super) check: Option<ActionTable>,
 }
 

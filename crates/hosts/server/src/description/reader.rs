@@ -30,8 +30,8 @@ use crate::operations::{Endpoint, Meaning, MemberList, Operations};
 use crate::options::KernelOptions;
 use crate::raft_events::{DeclaredEvents, REPORTABLE, quoted_names};
 use crate::template::Placeholder::{
-    self, Cluster, Digest, Expect, ExpectBase64, Here, Id, Index, Ip, Key, KeyBase64, Member,
-    Nodes, Peers, Request, Seconds, Term, Value, ValueBase64, Version,
+    self, Cluster, Digest, Expect, ExpectBase64, Healthy, Here, Id, Index, Ip, Key, KeyBase64,
+    Member, Nodes, Peers, Request, Seconds, Term, Value, ValueBase64, Version,
 };
 use crate::template::{Pattern, Scope, Template, VOTERS, is_name};
 
@@ -181,6 +181,10 @@ impl Reader {
                 .recovery_deadline
                 .as_ref()
                 .map(|text| self.duration(text, "recovery deadline", "1s", "3600s")),
+            max_pause: file
+                .max_pause
+                .as_ref()
+                .map(|text| self.duration(text, "pause", "1s", "3600s")),
             timer_slack: file
                 .timer_slack
                 .as_ref()
@@ -205,6 +209,7 @@ impl Reader {
             headers: self.named(&file.headers, &[Request], Extras::SettingsAndFiles),
             interface: self.interface(file),
             stale_reads: file.stale_reads,
+            always_replies: file.always_replies.unwrap_or(true),
             max_value_bytes: file.max_value_bytes,
             actions: self.actions(file),
             programs: std::mem::take(&mut self.programs),
@@ -707,10 +712,15 @@ impl Reader {
     }
 
     fn action(&mut self, name: &str, table: &ActionTable) -> Action {
+        let mut placeholders = ACTION_PLACEHOLDERS.to_vec();
+        if name == "check" {
+            placeholders.push(Healthy);
+        }
+
         let request = match (&table.command, &table.request) {
             (None, Some(request)) => request,
             (Some(words), None) if table.body.is_none() && table.ok.is_none() => {
-                let command = self.command(words, &ACTION_PLACEHOLDERS, Extras::SettingsAndFiles);
+                let command = self.command(words, &placeholders, Extras::SettingsAndFiles);
                 return Action::Program(command);
             }
             _ => {
@@ -721,7 +731,7 @@ impl Reader {
             }
         };
 
-        let mut endpoint = self.request(name, request, table.body.as_ref(), &ACTION_PLACEHOLDERS);
+        let mut endpoint = self.request(name, request, table.body.as_ref(), &placeholders);
         let captures: &[Placeholder] =
             if name == "digest" { &[Id, Index, Ip, Digest] } else { &[Id, Index, Ip] };
         match &table.ok {

@@ -50,6 +50,13 @@ impl Tasks {
         }
     }
 
+    /// Makes the health check repeat these tasks, whose earlier results may have expired.
+    pub(super) fn outdate<'a>(&mut self, names: impl Iterator<Item = &'a String>) {
+        for name in names {
+            self.failing.insert(name.clone(), "it has not ended since the pause".to_owned());
+        }
+    }
+
     pub(super) fn take_completed(&mut self) -> Vec<FaultId> {
         std::mem::take(&mut self.completed)
     }

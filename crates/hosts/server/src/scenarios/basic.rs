@@ -17,6 +17,7 @@
 //! | A change of members | `one-voter` from the log, and `add-node` from a snapshot |
 
 mod outages;
+mod programs;
 
 use std::collections::BTreeMap;
 use std::num::NonZeroU64;
@@ -77,6 +78,10 @@ squall_system::named! {
         /// Tests the `tasks` and the `digest`. It has one scenario for each task, such as
         /// `missed-task-add-user`.
         MissedTask = "missed-task-NAME",
+        /// Tests the `workload` and the `check`.
+        Workload = "workload",
+        /// Tests the code that expires locks, sessions and tokens.
+        Expiry = "expiry",
         /// Tests `add` and `join`.
         AddNode = "add-node",
         /// Tests `remove`.
@@ -109,7 +114,7 @@ impl BasicTest {
         match self {
             Self::LeaderCrash => "The leader is killed, and another node must take over.",
             Self::Partition => {
-                "The leader is cut off with a pending write. It replaces that entry, and restarts."
+                "The leader is cut off with a write, which it must answer and replace. Nodes restart."
             }
             Self::GracefulStop => "The leader stops gracefully, and starts again.",
             Self::PowerFailure => {
@@ -129,6 +134,10 @@ impl BasicTest {
                 "Each task runs on every node, and again during a snapshot. Nodes restart from theirs."
             }
             Self::MissedTask => "A follower misses one task, and catches up from a snapshot.",
+            Self::Workload => {
+                "The workload runs while the nodes take snapshots, and restart in turn."
+            }
+            Self::Expiry => "The tasks run, and all nodes are then paused for an hour.",
             Self::AddNode => "A fourth voter joins the idle cluster, and all nodes restart.",
             Self::RemoveNode => {
                 "A follower is removed. If possible, a newcomer then has to take over."
@@ -152,6 +161,8 @@ impl BasicTest {
                 | Self::LargeValues
                 | Self::OneVoter
                 | Self::Tasks
+                | Self::Workload
+                | Self::Expiry
                 | Self::AddNode
         )
     }
@@ -247,6 +258,7 @@ impl Server {
         let tiers = self.description.tier_counts();
         let timeout = format_duration(2 * timescale);
         let workload = self.workload_keys(kind, test);
+        let runs_workload = kind == BasicTest::Workload;
         let keys = &test.keys;
 
         // A setting may choose the Raft group that reports events, whose recovery no other test sees.
@@ -270,7 +282,7 @@ impl Server {
              disk.survive = {survive}
              disk.tear = 0
              workload.sessions = false
-             workload.external = false
+             workload.external = {runs_workload}
              workload.attempt-timeout = '{timeout}'
              {workload}
              {keys}",
@@ -290,9 +302,9 @@ impl Server {
             return format!("workload.op-timeout = '{}'", format_duration(patience));
         }
 
-        // The effects of the tasks only get into a snapshot if dozens of entries follow.
-        let think =
-            format_duration(if kind == BasicTest::Tasks { timescale / 4 } else { timescale });
+        // The effects of the user's programs only get into a snapshot if dozens of entries follow.
+        let needs_snapshot = matches!(kind, BasicTest::Tasks | BasicTest::Workload);
+        let think = format_duration(if needs_snapshot { timescale / 4 } else { timescale });
         let timeout = format_duration(2 * timescale);
         format!(
             "workload.keys = 2
@@ -346,6 +358,10 @@ impl Server {
                 (restarts && description.tasks_change_observed_state()).then(|| self.task_test())
             }
             BasicTest::MissedTask => self.missed_task_test(),
+            BasicTest::Workload => {
+                description.actions.workload.is_some().then(|| self.workload_test())
+            }
+            BasicTest::Expiry => Some(self.expiry_test()),
             BasicTest::AddNode => changes_members.then(|| self.addition_test()),
             BasicTest::RemoveNode if rotates => Some(self.rotation_test(false)),
             BasicTest::RemoveNode => changes_members.then(|| self.removal_test()),
@@ -371,7 +387,7 @@ impl Server {
     fn loss_test(&self, targets: &[&str]) -> Test {
         let losses =
             targets.iter().map(|node| self.fault(1, "destroy", &format!("target = '{node}'")));
-        Test::lasting(self.calibration.timescale, losses.collect())
+        Test::lasting(self.calibration.timescale, losses.collect()).with_hint(Hint::LostNode)
     }
 
     fn large_values_test(&self) -> Option<Test> {

@@ -26,6 +26,8 @@ fn examples(key: RelaxingKey) -> (&'static str, &'static str) {
         RelaxingKey::DamageFaults => ("faults.damage = false", "faults.damage = true"),
         RelaxingKey::TimerSlack => ("timer-slack = '5ms'", ""),
         RelaxingKey::RecoveryDeadline => ("recovery-deadline = '61s'", "recovery-deadline = '60s'"),
+        RelaxingKey::MaxPause => ("max-pause = '10m'", "max-pause = '60m'"),
+        RelaxingKey::AlwaysReplies => ("always-replies = false", "always-replies = true"),
         RelaxingKey::StaleReads => ("stale-reads = true", "stale-reads = false"),
         RelaxingKey::AutoJoin => ("auto-join = true", "auto-join = false"),
         RelaxingKey::ExpectedExits => ("expected-exits = ['lease expired']", ""),

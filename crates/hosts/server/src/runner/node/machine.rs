@@ -156,7 +156,7 @@ impl NodeMachine {
 
     /// Fills in the placeholders of `command` for this node.
     pub(super) fn fill(&self, command: &CommandLine) -> Result<Launch, MissingFile> {
-        let subject = Subject { node: self.id, members: self.listed_members, seconds: 0 };
+        let subject = Subject::new(self.id, self.listed_members);
         self.deployment.with_variables(|common| {
             let variables = Variables { settings: &self.settings, ..common };
             self.deployment.config.launch(command, subject, variables)

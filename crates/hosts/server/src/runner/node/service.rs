@@ -22,6 +22,9 @@ const READINESS_KEY: &str = "ready";
 /// again is expensive, and most servers don't wait for it.
 const LINGER: Nanos = 2 * SECOND;
 
+/// The time for which a client keeps its connection if the server owes it an answer, which outlasts any run.
+const PATIENT_TIMEOUT: Nanos = 30 * 24 * 3600 * SECOND;
+
 /// The client programs of the nodes that are down.
 pub(super) type ParkedClients = Rc<RefCell<BTreeMap<NodeId, Box<ClientProgram>>>>;
 
@@ -185,7 +188,12 @@ impl Service {
 
         // Hand the operation to the client.
         self.start_client(machine, id);
-        let deadline = machine.request_deadline();
+        let is_patient = machine.deployment.config.contract.capabilities.always_replies;
+        let deadline = if is_patient && id != READINESS_READ {
+            machine.kernel.now() + PATIENT_TIMEOUT
+        } else {
+            machine.request_deadline()
+        };
         let refusal = match &mut self.client {
             Client::None => Some(Reply::Failed(Refusal::Stopping)),
             Client::Http(client) => {

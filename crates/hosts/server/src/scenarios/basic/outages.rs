@@ -11,6 +11,7 @@ use squall_scenario::format_duration;
 
 use super::{MISSED_TASK_PREFIX, TIME_TO_FALL_BEHIND, Test};
 use crate::Server;
+use crate::hints::Hint;
 
 /// The time at which the client has written its first key.
 const START: u64 = 2;
@@ -38,27 +39,46 @@ const WRITES_PER_SNAPSHOT: u64 = 30;
 impl Server {
     /// Returns a test in which the leader is cut off, and accepts a write that it can't commit. Once its
     /// successor has replaced that entry, every node has to read its log back.
+    ///
+    /// The write's client must get an answer too, which may take until the recovery deadline. But the restart
+    /// closes its connection, so another leader is then cut off in the same way, and doesn't restart.
     pub(super) fn partition_test(&self) -> Test {
+        let description = &self.description;
+        let owes_answers = description.why_answers_are_unchecked().is_none();
+
         // A snapshot would hide the replaced entry.
-        let mut keys = self.rare_snapshots() + &self.first_operations();
-        keys += &self.isolation(START, TIME_TO_FAIL_OVER, "leader");
+        let mut keys = self.rare_snapshots() + &format!("node.patient-clients = {owes_answers}\n");
+        keys += &(self.first_operations() + &self.depose_leader(START));
+
+        let mut end = START + TIME_TO_FAIL_OVER + TIME_TO_REJOIN;
+        if !description.is_volatile {
+            keys += &self.fault(end, "crash", "for = '1ms', target = 'all', how = 'kill'");
+
+            if owes_answers {
+                let restart = self.calibration.formation.div_ceil(self.calibration.timescale);
+                end += restart + TIME_TO_REJOIN;
+                keys += &self.depose_leader(end);
+                end += TIME_TO_FAIL_OVER;
+            }
+        }
+
+        let clients = Some(1 + description.usual_nodes());
+        Test { clients, ..self.script(end, keys) }.with_hint(Hint::NoAnswer)
+    }
+
+    /// Returns the steps in which the leader is cut off with a pending write at the time `start`.
+    fn depose_leader(&self, start: u64) -> String {
+        let mut keys = self.isolation(start, TIME_TO_FAIL_OVER, "leader");
 
         // The leader is unknown, so each node gets a write from a client of its own. A successor that
         // appends no entry of its own needs a later write too.
-        let nodes = self.description.usual_nodes();
-        for node in 1..=nodes {
-            let when = self.during_isolation(START, 0);
-            let pending = put(&format!("pending{node}"), node);
+        for node in 1..=self.description.usual_nodes() {
+            let when = self.during_isolation(start, 0);
+            let pending = put(&format!("pending{node}"), 10 * start + node);
             keys += &operation(node + 1, &format!("{when}\nto = 'n{node}'\n{pending}"));
         }
-        let when = self.during_isolation(START, TIME_TO_FAIL_OVER / 2);
-        keys += &operation(2, &format!("{when}\n{}", put("later", 0)));
-
-        let end = START + TIME_TO_FAIL_OVER + TIME_TO_REJOIN;
-        if !self.description.is_volatile {
-            keys += &self.fault(end, "crash", "for = '1ms', target = 'all', how = 'kill'");
-        }
-        Test { clients: Some(1 + nodes), ..self.script(end, keys) }
+        let when = self.during_isolation(start, TIME_TO_FAIL_OVER / 2);
+        keys + &operation(2, &format!("{when}\n{}", put("later", start)))
     }
 
     /// Returns a test in which nodes install snapshots, or `None` if it doesn't apply.
