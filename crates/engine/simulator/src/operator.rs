@@ -126,8 +126,8 @@ pub enum Job {
     IgnoreTable(String),
     /// Asks this node for the members once, and reports [`EventKind::Members`] if it lists any.
     ListMembers(NodeId),
-    /// Runs the user's final check, on a copy of each node's disk.
-    Check(Vec<(NodeId, FileTree)>),
+    /// Runs the user's final check, on a copy of each node's disk. These voters owe it an answer.
+    Check(Vec<(NodeId, FileTree)>, NodeSet),
 }
 
 /// A `thread-stall` fault that has started. The node reports [`EventKind::ThreadStall`] if it strikes.
