@@ -212,15 +212,17 @@ faults! { $
         target: Vec<FaultTarget> => FaultTarget,
     }
 
-    /// Keeps one thread of a server at a file operation or at the entry of a function, while the others run on.
+    /// Holds one thread at a file operation or a function, or delays its wake-ups, while the others run on.
     ThreadStall, DurationSemantics::Lasting, {
         /// The node whose thread stalls.
         target: Vec<FaultTarget> => FaultTarget,
-        /// The position of the operation or the entry among those from now on, from 1.
+        /// The position of the operation, entry or handover among those from now on, from 1.
         call: (u64, u64) => u64 = process::StalledCall,
         /// The name of a function, or [`ANY_FUNCTION`](ThreadStall::ANY_FUNCTION). `None` stalls a
         /// thread at a file operation.
         function: Option<String> => Option<String> = process::StalledFunction,
+        /// The delay of each of the thread's wake-ups, in nanoseconds. `None` holds the thread instead.
+        late: Option<(Nanos, Nanos)> => Option<Nanos> = process::Late,
     }
 }
 

@@ -485,8 +485,8 @@ events! {
             /// The path that the file had when it was mapped.
             path: FilePath = Text("file"),
         },
-        /// A thread of a server stalls after a file operation or at the entry of a function. It
-        /// continues when the fault ends.
+        /// A thread stalls after a file operation or at a function, or begins to wake up late. That
+        /// lasts until the fault ends.
         ThreadStall "thread.stall" {
             /// The node that runs the server.
             node: NodeId = Node,
@@ -494,7 +494,7 @@ events! {
             fault: FaultId = Fault,
             /// The thread's ID on its machine.
             thread: u64 = Number,
-            /// The name of the system call or of the function.
+            /// The name of the system call or of the function. It is empty if the thread is late.
             call: CowStr = Text,
             /// The path of the file. It is empty at the entry of a function.
             path: FilePath = Text("file"),

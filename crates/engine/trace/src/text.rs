@@ -204,6 +204,9 @@ pub fn describe_event(kind: &EventKind) -> String {
         EventKind::ThreadSpin { function, .. } => {
             format!("has been spinning in {} for half a second", escape_controls(function))
         }
+        EventKind::ThreadStall { fault, thread, call, .. } if call.is_empty() => {
+            format!("thread {thread} begins to wake up late{}", fault_suffix(*fault))
+        }
         EventKind::ThreadStall { fault, thread, call, path, .. } if path.is_empty() => {
             // An import path would push the function's own name out of a narrow line.
             let package = call.split('[').next().and_then(|path| path.rfind('/'));

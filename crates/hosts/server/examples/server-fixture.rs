@@ -91,6 +91,7 @@ mod linux {
             "livelock" => drop(thread::spawn(yield_until_set)),
             "poll" => drop(thread::spawn(poll_between_sleeps)),
             "race" => (0..2).for_each(|_| drop(thread::spawn(count))),
+            "late" => start_snapshots(other == "spawn"),
             "reread" => reread(other),
             "handled-fault" => exit_from_fault_handler(other == "unblocked"),
             "crash" => crash(other),
@@ -279,6 +280,32 @@ mod linux {
             }
         }
         println!("{passes} passes");
+    }
+
+    /// Applies an entry every 10 ms, and has another thread take a snapshot of every fifth. That thread may
+    /// be a new one each time. It aborts if the state has moved on.
+    fn start_snapshots(spawns: bool) {
+        static APPLIED: Mutex<u64> = Mutex::new(0);
+        fn take_snapshot(index: u64) {
+            if index != *APPLIED.lock().unwrap() {
+                println!("fatal: wrong snapshot");
+                process::abort();
+            }
+        }
+
+        let (sender, indexes) = std::sync::mpsc::channel();
+        thread::spawn(move || indexes.into_iter().for_each(take_snapshot));
+        thread::spawn(move || {
+            for index in 1.. {
+                thread::sleep(Duration::from_millis(10));
+                *APPLIED.lock().unwrap() = index;
+                match index % 5 {
+                    0 if spawns => drop(thread::spawn(move || take_snapshot(index))),
+                    0 => sender.send(index).unwrap(),
+                    _ => {}
+                }
+            }
+        });
     }
 
     /// Increments a counter without a lock, and without a system call between the load and the store.

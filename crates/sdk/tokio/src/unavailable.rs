@@ -4,6 +4,7 @@ use std::convert::Infallible;
 use std::rc::Rc;
 
 use squall_posix::net::{Network, Packet};
+use squall_system::late_thread::LateThread;
 use squall_system::{BootContext, DiskFailure, DiskHandle, Nanos, NodeId};
 
 use crate::{Application, Node};
@@ -21,6 +22,8 @@ impl Process {
             .to_owned())
     }
 
+    pub(crate) fn share_late_thread(&self, _: LateThread) {}
+
     pub(crate) fn set_up(&self, _: DiskHandle) {}
 
     pub(crate) fn started_at(&self) -> Nanos {
@@ -29,7 +32,7 @@ impl Process {
 
     pub(crate) fn advance(&self, _: Nanos) {}
 
-    pub(crate) fn is_waiting_for_disk(&self) -> bool {
+    pub(crate) fn is_held_up(&self) -> bool {
         match self.never {}
     }
 

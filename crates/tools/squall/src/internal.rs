@@ -4,7 +4,6 @@
 //! hidden methods of [`Sut`](crate::Sut).
 
 pub mod built_in;
-pub(crate) mod client_faults;
 pub mod guard;
 pub mod logging;
 pub mod lookup;
@@ -12,6 +11,7 @@ pub(crate) mod needs;
 pub mod planned_run;
 pub mod recording;
 pub mod seed;
+pub(crate) mod swarm_entries;
 pub mod verification;
 
 pub use crate::error::check_setup;

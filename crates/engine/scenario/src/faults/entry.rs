@@ -274,7 +274,12 @@ fn kind_table<'a>(
 
     let kind_keys = &KEYS[&spec.kind][usize::from(times.contains(&"every"))];
     let node = entry.get(spec.kind.name()).expect("the entry contains the key of its kind");
-    reader.table(node, what, &[times, kind_keys].concat())
+    let table = reader.table(node, what, &[times, kind_keys].concat());
+
+    if let (Some(_), Some(span)) = (table.get("late"), table.key_span("function")) {
+        reader.error("S014", "`function` has no effect with `late`", span, "remove one of the two");
+    }
+    table
 }
 
 /// Serializes a fault as a JSON document that [`crate::parse_fault`] reads back.

@@ -136,9 +136,9 @@ impl Distribution<String> for String {
     }
 }
 
-impl Distribution<Option<String>> for Option<String> {
-    fn draw(&self, _: &mut RngStream) -> Option<String> {
-        self.clone()
+impl<T, D: Distribution<T>> Distribution<Option<T>> for Option<D> {
+    fn draw(&self, stream: &mut RngStream) -> Option<T> {
+        self.as_ref().map(|distribution| distribution.draw(stream))
     }
 }
 

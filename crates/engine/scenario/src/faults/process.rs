@@ -4,10 +4,10 @@
 use serde_json::Value as Json;
 use squall_environment::RngStream;
 use squall_system::Nanos;
-use squall_system::options::{MILLISECOND, OptionKind, Ppm};
+use squall_system::options::{MICROSECOND, MILLISECOND, OptionKind, Ppm};
 
 use super::field::{FaultField, parameters};
-use crate::syntax::codec::{Between, Choice, Name, OneOrMore, ValueCodec};
+use crate::syntax::codec::{Between, Choice, Name, OneOrMore, Optional, ValueCodec};
 use crate::syntax::quantity::format_ppm;
 use crate::syntax::reader::{Reader, Table};
 use crate::syntax::schema::{described, int, one_or_more, properties, reference};
@@ -38,6 +38,8 @@ const HOW: Choice<CrashMode> = Choice::new("crash");
 
 const UP: Between<Nanos> = Between(OptionKind::Duration(MILLISECOND), Nanos::MAX);
 
+const LATE: OptionKind = OptionKind::Duration(MICROSECOND);
+
 const MAX_CALL: u64 = 1_000_000;
 const CALL: OptionKind = OptionKind::Int(1, MAX_CALL);
 
@@ -54,11 +56,17 @@ parameters! {
     /// order, instead of all at once. In a `swarm` entry, this is a probability. Default: false.
     Gradual("gradual"): Ppm = OptionKind::Probability => bool = OptionKind::Flag, or (0, false);
     /// The file operation, or the entry of the `function`, at which its thread stalls: 1 is the first
-    /// in any of the node's threads after the start of the fault. Default: 1.
+    /// in any of the node's threads after the start of the fault. With `late`, it counts the times that
+    /// one thread wakes or starts another, and rules out the threads of the earlier ones. Default: 1.
     StalledCall("call"): (u64, u64) = Between(CALL, MAX_CALL) => u64 = CALL, or ((1, 1), 1);
     /// The function at whose entry a thread stalls. With `*`, `call` counts the different functions
     /// of a random sample. By default, a thread stalls after a file operation.
-    StalledFunction("function"): Option<String> = Name => Option<String> = Name, or (None, None);
+    StalledFunction("function"): Option<String> = Optional(Name) => Option<String> = Optional(Name),
+        or (None, None);
+    /// The time by which each wake-up of one thread is delayed, instead of holding the thread at a file
+    /// operation or a `function`. All threads that start during the fault count as one.
+    Late("late"): Option<(Nanos, Nanos)> = Optional(Between(LATE, Nanos::MAX))
+        => Option<Nanos> = Optional(LATE), or (None, None);
 }
 
 /// The point in a node's execution at which it crashes.

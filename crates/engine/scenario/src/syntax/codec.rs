@@ -104,22 +104,25 @@ impl<T: Named> ValueCodec<T> for Choice<T> {
     }
 }
 
-/// The codec for a non-empty string.
-pub(crate) struct Name;
+/// The codec for a key without a default, whose value is `None` if the key is absent.
+pub(crate) struct Optional<C>(pub(crate) C);
 
-impl ValueCodec<Option<String>> for Name {
-    fn read(&self, reader: &mut Reader, node: &Node) -> Option<Option<String>> {
-        reader.nonempty(node).map(Some)
+impl<T, C: ValueCodec<T>> ValueCodec<Option<T>> for Optional<C> {
+    fn read(&self, reader: &mut Reader, node: &Node) -> Option<Option<T>> {
+        self.0.read(reader, node).map(Some)
     }
 
-    fn write(&self, name: &Option<String>) -> Option<Json> {
-        name.as_deref().map(Json::from)
+    fn write(&self, value: &Option<T>) -> Option<Json> {
+        self.0.write(value.as_ref()?)
     }
 
     fn schema(&self) -> Json {
-        text()
+        self.0.schema()
     }
 }
+
+/// The codec for a non-empty string.
+pub(crate) struct Name;
 
 impl ValueCodec<String> for Name {
     fn read(&self, reader: &mut Reader, node: &Node) -> Option<String> {

@@ -544,3 +544,11 @@ fn invalid_when_conditions_are_rejected() {
     fault(&event("times = 0"), "S018", "0", &["1 to 1000"]);
     fault(&event("every = \"often\""), "S015", "\"often\"", &["invalid duration"]);
 }
+
+#[test]
+fn late_stall_has_no_function() {
+    let keys = "for = '1s', target = 'any', late = '5ms', function = 'f'";
+    for entry in ["fault = [{ thread-stall = { at", "swarm = [{ thread-stall = { every"] {
+        assert_error(&format!("{entry} = '1s', {keys} }} }}]"), "S014", "function", &["`late`"]);
+    }
+}

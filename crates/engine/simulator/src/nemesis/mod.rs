@@ -97,6 +97,7 @@ fn initial_miss_reason(fault: &Fault) -> Option<MissReason> {
         Fault::Pause(_) => Some(MissReason::NoInput),
         Fault::TickStall(_) => Some(MissReason::NoTimer),
         Fault::Load(_) => Some(MissReason::NoClientOperation),
+        Fault::ThreadStall(stall) if stall.late.is_some() => Some(MissReason::NoHandover),
         Fault::ThreadStall(stall) if stall.function.is_some() => Some(MissReason::NoFunctionEntry),
         Fault::ThreadStall(_) => Some(MissReason::NoFileCall),
         Fault::Crash(crash) if crash.point != CrashPoint::Now => Some(MissReason::NoEffect),

@@ -2,8 +2,9 @@
 //!
 //! Computation takes no virtual time, so a server's threads never fall behind each other by
 //! themselves. A stall opens the window between two steps of one thread, as a page fault or a busy
-//! processor would. The simulator knows nothing about threads, so it leaves their choice to the
-//! [operator](crate::operator).
+//! processor would. The simulator knows nothing about threads, so the node picks one. The
+//! [operator](crate::operator) passes on a stall that holds a server's thread. One that delays wake-ups
+//! also works in process, so it goes straight to the [scheduler](squall_system::late_thread).
 
 use squall_scenario::ThreadStall;
 use squall_system::NodeId;
@@ -16,8 +17,11 @@ use crate::recorder::missed::MissReason;
 
 impl Inject for ThreadStall {
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
-        if !injector.world.checker().has_operator() {
-            return Err(MissReason::Unsupported("only a server binary has threads"));
+        if !injector.world.contract().server.has_kernel {
+            return Err(MissReason::Unsupported("it has no threads"));
+        }
+        if self.late.is_none() && !injector.world.checker().has_operator() {
+            return Err(MissReason::Unsupported("its threads can only be `late`"));
         }
 
         let stalled = injector.cluster.ids(|node| node.thread_stall.is_some());
@@ -38,7 +42,10 @@ impl Inject for ThreadStall {
         };
         for node in victims.iter() {
             injector.cluster[node].thread_stall = Some(injection.number);
-            injector.assign_thread_stall(node, Some(stall.clone()));
+            match self.late {
+                Some(delay) => injector.cluster[node].late_thread.begin(self.call, delay),
+                None => injector.assign_thread_stall(node, Some(stall.clone())),
+            }
         }
         Ok(())
     }
@@ -53,13 +60,15 @@ impl Injector<'_, '_> {
     pub(super) fn release_threads(&mut self, is_over: impl Fn(FaultNumber) -> bool) {
         for node in self.cluster.ids(|node| node.thread_stall.is_some_and(&is_over)).iter() {
             self.cluster[node].thread_stall = None;
+            self.cluster[node].late_thread.end();
             self.assign_thread_stall(node, None);
             self.cluster[node].schedule_turn(self.world);
         }
     }
 
     fn assign_thread_stall(&mut self, node: NodeId, stall: Option<PlannedThreadStall>) {
-        let operator = self.cluster.operator.as_mut().expect("only servers have thread stalls");
-        operator.assign(Job::StallThread(node, stall));
+        if let Some(operator) = &mut self.cluster.operator {
+            operator.assign(Job::StallThread(node, stall));
+        }
     }
 }

@@ -1,5 +1,5 @@
 //! Thread stalls, which keep one thread from returning from a file operation, or from entering a
-//! function.
+//! function, or make it [wake up late](squall_system::late_thread).
 //!
 //! A random function is the n-th *different* one that is entered, among a sample. Hot and rare functions
 //! thus count the same, without any profile, and each costs only one hit of a breakpoint.
@@ -16,6 +16,7 @@ use std::sync::Arc;
 
 use libc::*;
 use squall_posix::fs::{Follow, Place};
+use squall_system::late_thread::Wakeup;
 
 use super::calls::metered_name;
 use super::objects::descriptor::Object;
@@ -82,7 +83,15 @@ impl Kernel {
     }
 
     pub(super) fn has_stalled_thread(&self) -> bool {
-        self.threads.values().any(|thread| thread.is_stalled)
+        self.threads.values().any(|thread| thread.is_stalled || thread.is_late)
+    }
+
+    /// Makes a thread that has just become runnable nap first, if it is the late one.
+    pub(super) fn delay_if_late(&mut self, id: ThreadId, wakeup: Wakeup) {
+        let Some(delay) = self.late_thread.wake(id as u64, wakeup) else { return };
+        let thread = self.threads.get_mut(&id).expect("the thread is runnable");
+        thread.naps_until = Some(self.clock.now().saturating_add(delay));
+        thread.is_late = true;
     }
 
     /// Counts a call that has just completed, and stalls its thread if it is the chosen one.

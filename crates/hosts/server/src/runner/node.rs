@@ -23,6 +23,7 @@ use std::rc::Rc;
 use squall_linux::{Exit, Kernel};
 use squall_posix::fs::is_formatted;
 use squall_posix::net::{Network, Packet};
+use squall_system::late_thread::LateThread;
 use squall_system::options::MILLISECOND;
 use squall_system::server_contract::NetworkStack;
 use squall_system::{
@@ -155,6 +156,10 @@ impl System for ServerNode {
             Input::Stop => self.stop(effects),
             Input::Link { .. } | Input::Delivery { .. } | Input::DiskFailed(_) => {}
         }
+    }
+
+    fn share_late_thread(&mut self, late_thread: LateThread) {
+        self.machine.kernel.late_thread = late_thread;
     }
 
     fn flush(&mut self, _: Nanos, effects: &Effects<Packet>) {

@@ -210,6 +210,14 @@ fn basic_tests_read_each_change_of_the_durable_state_back() {
 }
 
 #[test]
+fn late_thread_of_a_basic_test_exposes_a_snapshot_with_later_entries() {
+    // The thread is late by a quarter of the election timeout, which must be longer than a write takes.
+    let keys = DESCRIPTION.replace("100ms", "200ms") + SNAPSHOT_SETTING;
+    let verdict = run_basic(&load_fixture("late-snapshot", &keys), "install-snapshot").verdict;
+    assert_eq!(verdict.signature().as_deref(), Some("snapshot-prefix/differs"));
+}
+
+#[test]
 fn merged_snapshot_fails_a_basic_test_although_a_later_task_recreates_the_row() {
     let observed = |option| run_basic(&server(option, TASKS), "install-snapshot").verdict;
     assert_eq!(observed("plain"), Verdict::Pass);

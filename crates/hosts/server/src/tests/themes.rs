@@ -32,6 +32,23 @@ fn some_seeds_do_not_retry_refused_writes() {
 }
 
 #[test]
+fn threads_are_late_in_a_short_sweep_and_in_the_test_of_snapshots() {
+    let server = cluster("");
+    let test = server.basic_test("install-snapshot").unwrap();
+    let scripted = parse_scenario("test.toml", &test, &[]).unwrap().faults;
+    let random = swarm_plans(&server, &[], 17).into_iter().flat_map(|plan| plan.faults).collect();
+
+    for faults in [scripted, random] {
+        let delays = faults.iter().filter_map(|planned| match &planned.fault {
+            Fault::ThreadStall(stall) => stall.late,
+            _ => None,
+        });
+        let longest = delays.max().expect("a thread is late");
+        assert!(longest <= server.description.election_timeout / 4);
+    }
+}
+
+#[test]
 fn short_sweep_spreads_the_alternatives_of_settings_evenly() {
     let server = cluster("settings.mode = [1, 2, 3, 4]\nenv.MODE = '{mode}'");
     let plans = swarm_plans(&server, &[("theme", "mixed")], 100);

@@ -74,3 +74,39 @@ fn stall_does_not_outlast_its_process() {
     assert_eq!(stalls(&run).len(), 1);
     assert_eq!(run.signature(), "Pass");
 }
+
+/// Runs a server that hands each snapshot to a thread of this `kind`, with a fault that has these `keys`.
+fn run_late(kind: &str, keys: &str) -> Run {
+    let fault = format!("[[fault]]\nthread-stall = {{ node = 'n1', {keys} }}");
+    run(&fixture(&["late", kind]), 1, &fault, &[])
+}
+
+#[test]
+fn late_thread_loses_a_race_only_if_the_delay_spans_the_next_step() {
+    for kind in ["wake", "spawn"] {
+        let brief = run_late(kind, "at = '75ms', for = '100ms', late = '5ms'");
+        assert_eq!(stalls(&brief).len(), 1, "{kind}");
+        assert_eq!(brief.signature(), "Pass", "{kind}");
+
+        let long = || run_late(kind, "at = '75ms', for = '100ms', late = '15ms'");
+        assert_eq!(long().signature(), "sut/halt#wrong-snapshot", "{kind}");
+        assert_eq!(long().report.hash, long().report.hash, "{kind}");
+    }
+}
+
+#[test]
+fn late_thread_continues_when_the_fault_ends() {
+    let run = run_late("wake", "at = '75ms', until = 'k:thread.stall', late = '1s'");
+
+    assert_eq!(stalls(&run).len(), 1);
+    assert_eq!(run.signature(), "Pass");
+}
+
+#[test]
+fn late_stall_that_picks_no_thread_is_reported() {
+    // The first handover rules out the only thread that is ever woken.
+    let run = run_late("wake", "at = '75ms', for = '100ms', late = '15ms', call = 2");
+
+    assert!(stalls(&run).is_empty());
+    assert_eq!(run.report.missed[0].reason, "too few of the node's threads woke each other");
+}

@@ -21,9 +21,10 @@ pub(super) struct Disk {
 }
 
 impl Process {
-    /// Returns whether a thread is suspended in a file operation, where it may be holding locks.
-    pub(crate) fn is_waiting_for_disk(&self) -> bool {
+    /// Returns whether a thread is late or in a file operation, where it may be holding locks.
+    pub(crate) fn is_held_up(&self) -> bool {
         !self.disk.queue.borrow().is_idle()
+            || self.has_thread(|thread| matches!(thread.wait.get(), Some(Wait::Late)))
     }
 
     /// Ends the submission with this `token`, which the simulated disk has completed.

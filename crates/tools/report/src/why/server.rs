@@ -184,7 +184,7 @@ pub(super) fn latest_io_error(trace: Trace<'_>, node: NodeId, end: u64) -> Optio
     })
 }
 
-/// Returns the stall of a thread of `node` that has not resumed before the event `end`.
+/// Returns the stall of a thread of `node` that is not over before the event `end`.
 fn ongoing_stall(trace: Trace<'_>, node: NodeId, end: u64) -> Option<&Event> {
     let earlier = trace.at(node, 0..end).rev();
     let mut since_start =

@@ -168,7 +168,8 @@ fn random_process_or_clock_fault() -> impl Strategy<Value = FaultDistribution> {
         (targets(), range(1..100_u64)).prop_map(|(target, call)| FaultDistribution::ThreadStall {
             target,
             call,
-            function: (call.0 % 2 == 0).then(|| "*".to_owned())
+            function: (call.0 % 2 == 0).then(|| "*".to_owned()),
+            late: (call.0 % 4 == 1).then_some((call.0 * 1000, call.1 * 1000)),
         }),
         ("[a-z]{1,4}", targets())
             .prop_map(|(name, target)| FaultDistribution::Task { name, target }),
@@ -210,7 +211,8 @@ fn scripted_process_or_clock_fault() -> impl Strategy<Value = Fault> {
         (target(), 1..100_u64).prop_map(|(target, call)| Fault::ThreadStall(ThreadStall {
             target,
             call,
-            function: (call % 2 == 0).then(|| "(*Log).Sync".to_owned())
+            function: (call % 2 == 0).then(|| "(*Log).Sync".to_owned()),
+            late: (call % 4 == 1).then_some(call * 1000),
         })),
         ("[a-z]{1,4}", target()).prop_map(|(name, target)| Fault::Task(Task { name, target })),
         (vec(1..=3_u64, 0..3), select(PACES.to_vec()), 1..=NODES).prop_map(

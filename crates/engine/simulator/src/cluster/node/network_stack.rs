@@ -33,6 +33,7 @@ impl SimNode {
             system.inherit_machine(MachineState { clock_jumps, network_stack });
         }
         self.system.start(system);
+        self.share_late_thread(world);
     }
 
     /// Takes over the stack of a process that is about to end, if the node has one.

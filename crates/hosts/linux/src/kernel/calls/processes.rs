@@ -2,6 +2,7 @@
 
 use libc::*;
 use squall_system::Nanos;
+use squall_system::late_thread::Wakeup;
 
 use super::check_flags;
 use crate::abi::signal::SignalInfo;
@@ -108,6 +109,7 @@ impl Kernel {
         }
 
         self.threads.insert(id, thread);
+        self.delay_if_late(id, Wakeup::Start);
         if has(CLONE_VFORK) { Err(Break::Wait(Wait::Vfork(id), None)) } else { Ok(id as u64) }
     }
 

@@ -207,8 +207,10 @@ pub(crate) struct Thread {
     pub(crate) parking: Option<Parking>,
     pub(crate) streak: Streak,
     pub(crate) idleness: Idleness,
-    /// The monotonic time until which the thread doesn't run, because it spins.
+    /// The monotonic time until which the thread doesn't run, because it spins or is late.
     pub(crate) naps_until: Option<Nanos>,
+    /// Whether the nap is the delay of a wake-up, which ends with its fault.
+    pub(crate) is_late: bool,
     pub(crate) signals: SignalQueue,
     /// The futex to clear and wake when the thread exits.
     pub(crate) exit_futex: Pointer<u32>,
@@ -239,6 +241,7 @@ impl Thread {
             streak: Streak::default(),
             idleness: Idleness::default(),
             naps_until: None,
+            is_late: false,
             signals: SignalQueue::default(),
             exit_futex: Pointer::default(),
             robust_list: Pointer::default(),

@@ -8,6 +8,8 @@
 //! All times are multiples of the timescale, and count from the moment at which the cluster has formed.
 
 use squall_scenario::format_duration;
+use squall_system::Nanos;
+use squall_system::options::SECOND;
 
 use super::{MISSED_TASK_PREFIX, TIME_TO_FALL_BEHIND, Test};
 use crate::Server;
@@ -32,6 +34,12 @@ const TIME_TO_FIRST_CHANGE: u64 = TIME_TO_RESET + 1;
 
 /// The time for which a follower is cut off.
 const FOLLOWER_OUTAGE: u64 = TIME_TO_FIRST_CHANGE + TIME_TO_FALL_BEHIND;
+
+/// The number of [operations](Server::first_operations) that precede the first outage.
+const FIRST_OPERATIONS: u64 = 3;
+
+/// The duration of the writes during which threads are late. It depends on the network, and not on the timescale.
+const LATE_WRITES_TIME: Nanos = SECOND;
 
 /// The number of writes after which a node that has missed them is likely to need a snapshot.
 const WRITES_PER_SNAPSHOT: u64 = 30;
@@ -94,9 +102,12 @@ impl Server {
         let mut keys = self.keys_for_snapshots() + &self.first_operations();
         let mut end = START;
         if !description.is_volatile {
-            keys += &self.isolation(end, TIME_TO_FALL_BEHIND, "leader");
+            let outage =
+                TIME_TO_FALL_BEHIND + LATE_WRITES_TIME.div_ceil(self.calibration.timescale);
+            keys += &self.isolation(end, outage, "leader");
             keys += &writes_for_snapshot(end, &self.during_isolation(end, 0));
-            end += TIME_TO_FALL_BEHIND + TIME_TO_REJOIN;
+            keys += &self.writes_with_late_threads(end);
+            end += outage + TIME_TO_REJOIN;
             keys += &self.fault(end, "crash", "for = '1ms', target = 'all', how = 'power'");
         }
         if self.has_test_for_each_task() {
@@ -120,6 +131,41 @@ impl Server {
             end += FOLLOWER_OUTAGE + TIME_TO_REJOIN;
         }
         Some(self.script(end, keys))
+    }
+
+    /// Returns a second series of writes for the outage at the time `start`, during which one thread of each node
+    /// is late. A snapshot may then contain entries that follow its index.
+    ///
+    /// The faults last until the outage ends, or a correct snapshot would replace the wrong one. They may slow the
+    /// writes down, so the first series has to be enough for the node that is cut off to need a snapshot.
+    fn writes_with_late_threads(&self, start: u64) -> String {
+        let description = &self.description;
+
+        // Unlike a put, an append shows if it is applied twice.
+        let has_room = u64::from(description.large_value_bytes()) >= 8 * WRITES_PER_SNAPSHOT;
+        let verb = if description.capabilities().append && has_room { "append" } else { "put" };
+        let when = self.during_isolation(start, 0);
+        let mut keys = String::new();
+        for number in 0..WRITES_PER_SNAPSHOT {
+            let write = format!("{verb} = {{ key = 'late', value = '1.{number}' }}");
+            keys += &operation(1, &format!("{when}\n{write}"));
+        }
+
+        // The first handovers rule out the threads that work on every write, so the next thread is likely to be
+        // the one that takes a snapshot. The number of handovers in a write is unknown, so the nodes differ.
+        let late = format_duration(description.election_timeout / 4);
+        let earlier = FIRST_OPERATIONS + WRITES_PER_SNAPSHOT;
+        for node in 1..=description.usual_nodes() {
+            let call = 2 << node;
+            keys += &format!(
+                "[[fault]]
+                 optional = true
+                 thread-stall = {{ node = 'n{node}', late = '{late}', call = {call}, \
+                                   when = {{ event = 'k:op.ok', nth = {earlier} }}, \
+                                   until = 'k:fault.end fault:outage-{start}' }}\n"
+            );
+        }
+        keys
     }
 
     /// Returns the part of the test of a missed task that is the same for every task, or `None` if it

@@ -107,6 +107,17 @@ pub(super) fn stall(target: &[FaultTarget], function: Option<&str>, calls: u64) 
         target: target.into(),
         call: (1, calls),
         function,
+        late: None,
+    })
+}
+
+/// Returns stalls that pick a thread from one of the next `handovers` on, and delay its wake-ups.
+pub(super) fn late(target: &[FaultTarget], handovers: u64, delay: RangeInclusive<Nanos>) -> Faults {
+    Faults::new(FaultDistribution::ThreadStall {
+        target: target.into(),
+        call: (1, handovers),
+        function: None,
+        late: Some(delay.into_inner()),
     })
 }
 

@@ -63,6 +63,8 @@ pub(super) struct Seed<'a> {
     pub(super) keys: u64,
     /// Whether the clients delete keys about as often as they read them.
     deletes_often: bool,
+    /// Whether most writes must be appends, which show an entry that is applied twice.
+    pub(super) appends_often: bool,
     /// The length of the values, or `None` for small ones.
     pub(super) value_bytes: Option<u32>,
     pub(super) runs_workload: bool,
@@ -108,6 +110,7 @@ impl<'a> Seed<'a> {
                 .filter(|bytes| *bytes > USUAL_VALUE_BYTES),
             runs_workload: random.uniform_below(2) == 0,
             deletes_often: false,
+            appends_often: false,
             has_default_settings: false,
             survive_and_tear: *random.choose(&[(0, 30), (30, 30), (60, 100)]),
             hits_first_start: false,
@@ -157,7 +160,7 @@ impl<'a> Seed<'a> {
             | CrashLoop { .. }
             | Restart { .. }
             | Disk { .. }
-            | ThreadStall { function: None, .. } => !self.description.is_volatile,
+            | ThreadStall { function: None, late: None, .. } => !self.description.is_volatile,
             Partition { .. } | Clog { .. } => self.all_nodes() > 1,
             _ => true,
         }
@@ -353,7 +356,8 @@ impl<'a> Seed<'a> {
         let Capabilities { cas, append, delete, .. } = self.description.capabilities();
         let cas = if cas { 10 } else { 0 };
         // Unlike a put, an append keeps the evidence of an earlier loss or repetition.
-        let append = if append { self.choose(&[5, 100]) } else { 0 };
+        let weights: &[u32] = if self.appends_often { &[200] } else { &[5, 100] };
+        let append = if append { self.choose(weights) } else { 0 };
         let delete = if delete { 5 } else { 0 };
 
         match self.keys {

@@ -17,7 +17,7 @@ use squall_scenario::{
 use squall_system::options::{Delay, MILLISECOND as MS};
 
 use super::faults::{
-    Faults, PERCENT, clog, crash, disk, event, membership, partition, pause, stall, task,
+    Faults, PERCENT, clog, crash, disk, event, late, membership, partition, pause, stall, task,
 };
 use super::seed::Seed;
 
@@ -255,12 +255,35 @@ pub(super) fn races(seed: &mut Seed<'_>) {
     seed.operations = 500;
     seed.keys = seed.keys.max(3);
 
+    if seed.turn == 2 {
+        return delay_wakeups(seed);
+    }
+
     let prefers_functions = seed.chance(50) || seed.description.is_volatile;
     if prefers_functions && seed.calibration.missing_functions.is_none() {
         stall_functions(seed);
     } else {
         stall_rare_procedures(seed);
     }
+}
+
+/// Makes threads wake up late, so that a request or a task can overtake the work that they were given.
+fn delay_wakeups(seed: &mut Seed<'_>) {
+    let t = seed.timeout();
+    seed.appends_often = true;
+
+    // The delay must span the next request, but shouldn't cause an election.
+    let delay = seed.description.election_timeout / 4;
+    let stalls = late(&[Leader, Any], 20, delay / 2..=delay);
+    seed.add(100, stalls.every(t / 10..=t / 10).lasting(t..=t));
+    for name in seed.tasks() {
+        seed.add(50, task(name, &[Leader, Any]).every(t / 4..=t));
+    }
+
+    // A wrong snapshot only shows if a node restarts from it or installs it, before the next one.
+    let done = event("k:thread.stall").delayed(t + t / 20).spaced(MS);
+    seed.add(90, crash(&[Subject], &[Kill]).on([done]).at_most(30).lasting(MS..=t / 10));
+    add_lagging_nodes(seed, 30, 0);
 }
 
 /// Stalls threads at random functions, in a cluster that is otherwise healthy enough to stay busy.

@@ -1,6 +1,6 @@
-//! The random faults that `swarm` aims at the clients of a workload.
+//! The random faults that `swarm` aims at the clients of a workload, and at an application's threads.
 //!
-//! A scenario can't list them itself, because the number of clients depends on the system.
+//! A scenario can't list them itself, because it depends on the system whether they exist.
 
 use std::fmt::Write as _;
 
@@ -10,7 +10,7 @@ use squall_system::Contract;
 use crate::internal::built_in;
 
 /// Returns the `[[swarm]]` entries for the workload of a system with this `contract`.
-pub(crate) fn swarm_entries(contract: &Contract) -> Vec<RandomFaultGenerator> {
+pub(crate) fn for_clients(contract: &Contract) -> Vec<RandomFaultGenerator> {
     let mut text = "about = 'Faults of the clients of a workload.'\n".to_owned();
     let mut cuts = Vec::new();
     let mut delays = Vec::new();
@@ -44,7 +44,22 @@ pub(crate) fn swarm_entries(contract: &Contract) -> Vec<RandomFaultGenerator> {
         );
     }
 
-    let text = built_in::stretched(text.as_bytes(), contract).unwrap_or(text.into_bytes());
-    let scenario = squall_scenario::parse_scenario_bytes("clients.toml", &text, &[]);
+    parse(&text, contract)
+}
+
+/// Returns the `[[swarm]]` entries for the threads of an application in process.
+pub(crate) fn for_threads(contract: &Contract) -> Vec<RandomFaultGenerator> {
+    // The delay is at most a quarter of the shortest election timeout that `swarm` draws.
+    let text = "about = 'Threads that wake up late.'
+        [[swarm]]
+        thread-stall = { on = 0.25, every = ['50ms', '1s'], for = ['100ms', '500ms'], \
+                         target = ['leader', 'any'], call = [1, 20], late = ['5ms', '25ms'] }";
+    parse(text, contract)
+}
+
+/// Parses the entries in `text`, and stretches them to the election timeout in the `contract`.
+fn parse(text: &str, contract: &Contract) -> Vec<RandomFaultGenerator> {
+    let text = built_in::stretched(text.as_bytes(), contract).unwrap_or_else(|| text.into());
+    let scenario = squall_scenario::parse_scenario_bytes("swarm.toml", &text, &[]);
     scenario.expect("the entries are valid").swarm
 }
