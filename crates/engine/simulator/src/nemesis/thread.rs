@@ -6,7 +6,7 @@
 //! [operator](crate::operator) passes on a stall that holds a server's thread. One that delays wake-ups
 //! also works in process, so it goes straight to the [scheduler](squall_system::late_thread).
 
-use squall_scenario::ThreadStall;
+use squall_scenario::{ThreadStall, format_duration};
 use squall_system::NodeId;
 use squall_trace::FaultDetail;
 
@@ -31,7 +31,10 @@ impl Inject for ThreadStall {
             return Err(MissReason::ThreadStalled);
         }
 
-        let detail = FaultDetail::for_nodes("", victims).with_number("call", self.call);
+        let mut detail = FaultDetail::for_nodes("", victims).with_number("call", self.call);
+        if let Some(delay) = self.late {
+            detail = detail.with_text("late", format_duration(delay));
+        }
         injector.fault_started(injection.number, detail);
 
         let stall = PlannedThreadStall {
