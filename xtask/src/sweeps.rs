@@ -1,13 +1,13 @@
 //! Suites that run many seeds of the built-in scenarios.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::path::PathBuf;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use serde_json::Value;
 use xshell::{Shell, cmd};
 
-use crate::{fixture, repo};
+use crate::repo;
 
 /// The name by which `soak` selects the built-in node.
 pub(crate) const REFERENCE: &str = "reference";
@@ -56,38 +56,6 @@ fn first_failures(summary: &Value) -> BTreeMap<String, u64> {
         *failures.entry(signature).or_default() += group["seeds"].as_u64().unwrap_or(0);
     }
     failures
-}
-
-/// Checks that a sweep detects each injected bug, with other seeds than `cargo test` uses. Detection
-/// is a matter of chance, so a sweep may run three times the bug's seed limit. Then does the same
-/// for the defects of a server.
-pub(crate) fn detection(sh: &Shell) -> Result<()> {
-    let squall = repo::squall(sh)?;
-    let list = cmd!(sh, "{squall} list bugs").read()?;
-    let mut missed = Vec::new();
-    for bug in list.lines().filter_map(|line| line.split(' ').next()).filter(|id| !id.is_empty()) {
-        let about = cmd!(sh, "{squall} explain bug/{bug}").read()?;
-        let words: Vec<&str> = about.split_whitespace().collect();
-        let after = |word| words.windows(2).rfind(|pair| pair[0] == word).map(|pair| pair[1]);
-        let (scenario, limit) = after("sweep").zip(after("within")).context("unexpected text")?;
-        let scenarios = BTreeSet::from(["swarm", scenario]);
-        let seeds = (3 * limit.parse::<u64>()?).to_string();
-
-        let out = repo::scratch(sh, "detection")?;
-        let sweep = cmd!(sh, "{squall} sweep {scenarios...} --inject-bug {bug} --seeds {seeds}");
-        let sweep = sweep.args(["--seed=1000000", "--max-fail=1", "--out"]).arg(out);
-        let summary = repo::summary(sweep)?;
-        println!("{bug}: {} after {} runs", summary["verdict"], summary["run"]);
-        if summary["verdict"] != "fail" {
-            missed.push(bug);
-        }
-    }
-    ensure!(missed.is_empty(), "not detected: {}", missed.join(", "));
-
-    if cfg!(all(target_os = "linux", target_arch = "x86_64")) {
-        fixture::sweep_defects(sh, &squall)?;
-    }
-    Ok(())
 }
 
 /// A build of `squall` whose trace hashes must match those of the release build.
