@@ -50,6 +50,8 @@ mod sweep_resume;
 mod test_dir;
 mod text_files;
 mod third_party;
+#[cfg(target_os = "linux")]
+mod threads;
 mod trust;
 mod verdicts;
 #[cfg(all(target_os = "linux", target_arch = "x86_64"))]
