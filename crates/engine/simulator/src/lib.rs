@@ -31,6 +31,7 @@ pub mod external;
 mod ideal;
 mod links;
 mod nemesis;
+pub mod observer;
 pub mod operator;
 mod plan;
 mod protocol;

@@ -9,9 +9,7 @@ use squall_system::RaftEventKind::{
     Append, Apply, Commit, Compact, Conf, LeaseRefused, Persisted, Proposed, Read, Recovered, Role,
     SnapshotInstalled, SnapshotTaken, Truncate, Vote,
 };
-use squall_system::{
-    Halt, HaltReason, NodeId, NodeSet, Output, RaftEvent, RaftEventKinds as Kinds,
-};
+use squall_system::{NodeId, NodeSet, Output, RaftEvent, RaftEventKinds as Kinds};
 use squall_trace::{CheckId, Event, EventKind, HealthCheck};
 
 /// The kinds that a server can report. The remaining kinds refer to a request by an ID that it never sees.
@@ -356,28 +354,6 @@ fn describe_unreported(missing: Kinds) -> String {
 pub(crate) fn quoted_names(kinds: Kinds) -> String {
     let names = kinds.iter().map(|kind| format!("`{}`", raft_event_name(kind)));
     names.collect::<Vec<_>>().join(", ")
-}
-
-/// The reason why a line of a server's events can't be passed on to the checks.
-pub(crate) enum InvalidLine {
-    /// The line is not an event, which is a mistake in the way that the server reports them.
-    Malformed(String),
-    /// The event can't be true, which is a violation.
-    Impossible(String),
-}
-
-impl From<&InvalidLine> for Halt {
-    fn from(invalid: &InvalidLine) -> Halt {
-        match invalid {
-            InvalidLine::Malformed(problem) => Halt {
-                reason: HaltReason::Unsupported,
-                detail: format!("its Raft events can't be used: {problem}"),
-            },
-            InvalidLine::Impossible(problem) => {
-                Halt { reason: HaltReason::ProtocolError, detail: problem.clone() }
-            }
-        }
-    }
 }
 
 /// Returns whether the check with this name only has work to do if the members can change.

@@ -17,7 +17,6 @@ mod node;
 mod operator;
 mod output;
 mod programs;
-mod states;
 mod stopwatch;
 mod tasks;
 

@@ -18,11 +18,11 @@ use squall_system::{
     SettingsSupport, Support, ValueAlphabet,
 };
 use squall_trace::Word;
+use squall_trace::raft_json::JsonEventKind;
 
 use crate::child::ChildProcess;
 use crate::model::DeclaredModel;
 use crate::request::HostRequest;
-use crate::response::JsonEventKind;
 use crate::{PROTOCOL_VERSION, SubprocessCommand, SubprocessModel, wire};
 
 /// The upper limit for `min_voters`. It leaves enough node IDs for a scenario's learners and spare

@@ -33,7 +33,7 @@ pub use child::{PROTOCOL_LOG_TARGET, SubprocessCommand};
 pub use description::{DeclaredBug, DescribeError, SystemDescription};
 pub use model::{ModelError, SubprocessModel};
 pub use node::{SubprocessConfig, SubprocessMessage, SubprocessNode};
-pub use response::{parse_raft_event, raft_event_name};
+pub use response::raft_event_name;
 
 /// The version of the subprocess protocol. It changes whenever a protocol change could break a
 /// conforming program.

@@ -14,13 +14,14 @@ use squall_system::{
     NodeSettings, NodeStatus, RaftEvent, RaftEventKind, RaftEventKinds, StartMode, System, Timer,
 };
 use squall_trace::Word;
+use squall_trace::raft_json::JsonNodeSet;
 
 use crate::SystemDescription;
 use crate::child::{ChildProcess, ExchangeError};
 use crate::description::LinkGuarantee;
 use crate::request::{BootRequest, HostRequest, JsonInput};
 use crate::response::{JsonEffect, SendArgs, TurnResponse};
-use crate::wire::{self, Base64, JsonNodeSet};
+use crate::wire::{self, Base64};
 
 /// The limits on the number and length of a process's timer names. They are needed because the
 /// names are never freed.

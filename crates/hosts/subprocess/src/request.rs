@@ -11,8 +11,9 @@ use squall_system::{
     ReadMode, Request, RequestId,
 };
 use squall_trace::Word;
+use squall_trace::raft_json::JsonNodeSet;
 
-use crate::wire::{Base64, JsonBytes, JsonNodeSet};
+use crate::wire::{Base64, JsonBytes};
 
 /// A line that Squall writes to a process. The process responds with exactly one line.
 #[derive(Serialize)]

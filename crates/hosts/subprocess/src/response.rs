@@ -5,13 +5,13 @@ use schemars::JsonSchema;
 use serde::Deserialize;
 use serde_json::Value;
 use squall_system::{
-    CallStage, EntryKind, HaltReason, MessageKind, MessageName, MessageSummary, Nanos, NodeId,
-    NodeSet, NodeStatus, Output, RaftEvent, RaftEventKind, ReadPath, Refusal, Reply, RequestId,
-    Response, Role,
+    CallStage, HaltReason, MessageKind, MessageName, MessageSummary, Nanos, NodeId, NodeStatus,
+    Output, RaftEventKind, ReadPath, Refusal, Reply, RequestId, Response, Role,
 };
+use squall_trace::raft_json::{JsonNodeSet, JsonRaftEvent};
 use squall_trace::{Word, present};
 
-use crate::wire::{Base64, JsonBytes, JsonNodeSet, message_of, quote};
+use crate::wire::{Base64, JsonBytes};
 
 /// The response to `boot` or to a batch of inputs.
 #[derive(Deserialize)]
@@ -240,97 +240,6 @@ impl ReplyArgs {
     }
 }
 
-/// A type that can appear as a field of a Raft event, and its conversion from JSON.
-pub(crate) trait EventField {
-    type Json;
-
-    fn from_json(json: Self::Json) -> Self;
-}
-
-macro_rules! event_fields {
-    ($($Type:ty: $Json:ty = $convert:expr,)*) => {$(
-        impl EventField for $Type {
-            type Json = $Json;
-
-            fn from_json(json: $Json) -> Self {
-                let convert: fn($Json) -> Self = $convert;
-                convert(json)
-            }
-        }
-    )*};
-}
-
-event_fields! {
-    u64: u64 = |number| number,
-    Option<u64>: Option<u64> = |number| number,
-    bool: bool = |flag| flag,
-    NodeSet: Option<JsonNodeSet> = |nodes| nodes.map_or(NodeSet::EMPTY, |nodes| nodes.0),
-    Role: Word<Role> = |name| name.0,
-    EntryKind: Word<EntryKind> = |name| name.0,
-    ReadPath: Word<ReadPath> = |name| name.0,
-}
-
-/// Generates the JSON types for Raft events and their kinds from the event declarations in
-/// `squall-system`.
-macro_rules! json_events {
-    ($(#[$about:meta])* $Type:ident { $(
-        $(#[$doc:meta])* $Kind:ident $name:tt {
-            $($(#[$part:meta])* $field:ident: $Value:ty = $Form:ident $(($key:literal))?,)*
-        },
-    )* }) => {
-        /// A change in a node's Raft state.
-        #[derive(Deserialize)]
-#[cfg_attr(test, derive(JsonSchema))]
-        #[serde(rename_all = "snake_case", deny_unknown_fields)]
-        #[cfg_attr(test, schemars(rename = "RaftEvent"))]
-        pub(crate) enum JsonRaftEvent {
-            $($(#[$doc])* $Kind { $($(#[$part])* $field: <$Value as EventField>::Json,)* },)*
-        }
-
-        impl From<JsonRaftEvent> for RaftEvent {
-            fn from(event: JsonRaftEvent) -> Self {
-                match event {$(
-                    JsonRaftEvent::$Kind { $($field,)* } => {
-                        RaftEvent::$Kind { $($field: <$Value>::from_json($field),)* }
-                    }
-                )*}
-            }
-        }
-
-        #[derive(Deserialize)]
-#[cfg_attr(test, derive(JsonSchema))]
-        #[serde(rename_all = "snake_case")]
-        #[cfg_attr(test, schemars(rename = "RaftEventKind"))]
-        pub(crate) enum JsonEventKind { $($Kind,)* }
-
-        impl From<JsonEventKind> for RaftEventKind {
-            fn from(kind: JsonEventKind) -> Self {
-                match kind { $(JsonEventKind::$Kind => RaftEventKind::$Kind,)* }
-            }
-        }
-    };
-}
-
-squall_system::raft_events!(json_events);
-
-/// Parses a `raft` effect that is on a line of its own, which is how a server reports its events.
-///
-/// # Errors
-///
-/// Returns a message that names the problem and quotes the line.
-pub fn parse_raft_event(line: &[u8]) -> Result<RaftEvent, String> {
-    #[derive(Deserialize)]
-    #[serde(deny_unknown_fields, expecting = "an object with `raft`")]
-    struct Line {
-        raft: JsonRaftEvent,
-    }
-
-    match serde_json::from_slice::<Line>(line) {
-        Ok(line) => Ok(line.raft.into()),
-        Err(error) => Err(format!("{} in `{}`", message_of(&error), quote(line))),
-    }
-}
-
 /// Returns the protocol's name for a kind of Raft event, such as `snapshot_taken`.
 #[must_use]
 pub fn raft_event_name(kind: RaftEventKind) -> String {
@@ -346,6 +255,8 @@ pub fn raft_event_name(kind: RaftEventKind) -> String {
 
 #[cfg(test)]
 mod tests {
+    use squall_system::RaftEvent;
+
     use super::*;
     use crate::wire::parse;
 

@@ -6,14 +6,7 @@ use base64::engine::general_purpose::STANDARD;
 use schemars::JsonSchema;
 use serde::de::{DeserializeOwned, Error as _};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
-use squall_system::diagnostics::format_truncated;
-use squall_system::{NodeId, NodeSet};
-
-/// The maximum number of bytes of process output to quote in an error message.
-const MAX_QUOTED_BYTES: usize = 200;
-
-/// The maximum length of the JSON parser's message, which can itself quote the process's output.
-const MAX_ERROR_BYTES: usize = 1000;
+use squall_trace::raft_json::{MAX_QUOTED_BYTES, message_of, quote};
 
 /// Parses one line of a process's output.
 pub(crate) fn parse<T: DeserializeOwned>(line: &[u8]) -> Result<T, String> {
@@ -34,18 +27,6 @@ fn describe_error(line: &[u8], error: &serde_json::Error) -> String {
     let text = quote(&line[end.saturating_sub(MAX_QUOTED_BYTES / 2)..end]);
     let message = message_of(error);
     format!("the process wrote an invalid response: {message}; the error is at the end of `{text}`")
-}
-
-/// Returns the JSON parser's message without its position.
-pub(crate) fn message_of(error: &serde_json::Error) -> String {
-    let message = format_truncated(error, MAX_ERROR_BYTES);
-    message.rsplit_once(" at line ").map_or(&*message, |(message, _)| message).to_owned()
-}
-
-/// Converts a process's output to text that is short and safe to print on a terminal.
-pub(crate) fn quote(bytes: &[u8]) -> String {
-    let text = String::from_utf8_lossy(bytes).replace(char::is_control, "\u{fffd}");
-    format_truncated(text, MAX_QUOTED_BYTES)
 }
 
 /// Bytes in standard base64, with padding.
@@ -88,28 +69,5 @@ impl JsonBytes {
             JsonBytes::Text(text) => text.into(),
             JsonBytes::Binary { base64 } => base64.0.into(),
         }
-    }
-}
-
-/// A list of node IDs.
-#[derive(Clone, Copy, Serialize, Deserialize)]
-#[cfg_attr(test, derive(JsonSchema))]
-#[serde(try_from = "Vec<NodeId>", into = "Vec<NodeId>")]
-pub(crate) struct JsonNodeSet(pub(crate) NodeSet);
-
-impl TryFrom<Vec<NodeId>> for JsonNodeSet {
-    type Error = String;
-
-    fn try_from(ids: Vec<NodeId>) -> Result<Self, String> {
-        match ids.iter().find(|id| !(1..=NodeSet::MAX).contains(id)) {
-            Some(id) => Err(format!("invalid node ID {id}, expected 1 to {}", NodeSet::MAX)),
-            None => Ok(JsonNodeSet(ids.into_iter().collect())),
-        }
-    }
-}
-
-impl From<JsonNodeSet> for Vec<NodeId> {
-    fn from(nodes: JsonNodeSet) -> Self {
-        nodes.0.iter().collect()
     }
 }

@@ -7,20 +7,20 @@ mod stall;
 
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
 
 use squall_linux::{Exit, Meter, Program, Spin, StoppedProcess};
 use squall_posix::fs::FileSystem;
+use squall_simulator::observer::SharedRecords;
 use squall_simulator::operator::Reporter;
-use squall_system::{Nanos, NodeId, NodeSet, RaftEvent};
+use squall_system::{Nanos, NodeId, NodeSet};
 use squall_trace::EventKind;
 
 use self::lifecycle::{Lifecycle, Release};
 use self::membership::Membership;
 use self::readiness::{Milestone, Readiness};
 use self::stall::StallControl;
-use super::output::own_ids::OwnIds;
 use super::programs::files;
-use super::states::ReportedStates;
 use crate::calibration::Usage;
 use crate::config::Config;
 use crate::monitor::Activity;
@@ -38,10 +38,7 @@ pub(crate) struct Deployment {
     pub(super) operator_files: RefCell<FileSystem>,
     nodes: RefCell<BTreeMap<NodeId, NodeRecord>>,
     membership: RefCell<Membership>,
-    pub(super) own_ids: RefCell<OwnIds>,
-    pub(super) states: RefCell<ReportedStates>,
-    /// The configuration at index 0 that a founder has reported.
-    pub(super) founding_conf: Cell<Option<RaftEvent>>,
+    pub(super) event_records: Rc<SharedRecords>,
     /// The coverage points that have been reported, each with whether it was reached.
     pub(super) coverage_points: RefCell<BTreeSet<(String, bool)>>,
     /// The number of times that each node has reached each point whose name ends in "snapshot".
@@ -103,9 +100,7 @@ impl Deployment {
             reporter,
             meter,
             nodes: RefCell::default(),
-            own_ids: RefCell::default(),
-            states: RefCell::default(),
-            founding_conf: Cell::new(None),
+            event_records: Rc::default(),
             coverage_points: RefCell::default(),
             snapshot_steps: RefCell::default(),
             logged_bytes: Cell::new(0),

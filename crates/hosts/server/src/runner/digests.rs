@@ -14,13 +14,13 @@ use std::cmp::Reverse;
 use std::collections::{BTreeMap, BTreeSet};
 
 use serde_json::{Map, Value};
+use squall_simulator::observer::states;
 use squall_simulator::operator::{Difference, Obstacle, RowKeys};
 use squall_system::diagnostics::format_truncated;
 use squall_system::{Nanos, NodeId, NodeSet};
 use squall_trace::state::{self, Rows};
 
 use super::output::log::Log;
-use super::states;
 
 const MAX_DIGEST_BYTES: usize = 100;
 

@@ -12,6 +12,5 @@ mod flood;
 pub(super) mod log;
 pub(super) mod log_lines;
 pub(super) mod message;
-pub(super) mod own_ids;
 mod repeats;
 mod thread_panics;

@@ -1,7 +1,8 @@
 //! Tests of the Raft events that a server reports. A script writes them before it starts the fixture.
 
-use squall_subprocess::{parse_raft_event, raft_event_name};
+use squall_subprocess::raft_event_name;
 use squall_system::{NodeId, RaftEvent, RaftEventKind};
+use squall_trace::raft_json::parse_raft_event;
 use squall_trace::{
     Event, EventKind, Exemption, HealthCheck, HealthResult, InconclusiveCause, Phase, Verdict,
 };

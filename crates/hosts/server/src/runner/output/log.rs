@@ -9,12 +9,13 @@ use anstream::adapter::strip_str;
 use squall_linux::volumes::DATA;
 use squall_linux::{Exit, Observer, PathUse, ReportDevice, StallPlace, Stream};
 use squall_simulator::exit::MAX_SHUTDOWN_TIME;
+use squall_simulator::observer::EventStream;
 use squall_system::options::MILLISECOND;
 use squall_system::{DiskError, Nanos, NodeId, NodeStatus, Role};
 use squall_trace::{Event, EventKind, abridge};
 
 use super::assertions;
-use super::event_stream::EventStream;
+use super::event_stream;
 use super::exit::{LastWords, has_fatal_level, is_abort};
 use super::flood::FloodMeter;
 use super::log_lines::{
@@ -114,7 +115,7 @@ impl Log {
             has_endless_line: false,
             unfinished_assertion: Vec::new(),
             unusable_line: None,
-            raft_events: EventStream::new(deployment, node),
+            raft_events: event_stream::open(deployment, node),
             recent: VecDeque::new(),
             recent_bytes: 0,
             raw_line: Vec::new(),
@@ -370,7 +371,7 @@ impl Log {
         self.end_line(now);
         self.recent.clear();
         self.recent_bytes = 0;
-        self.raft_events = EventStream::new(&self.deployment, self.node);
+        self.raft_events = event_stream::open(&self.deployment, self.node);
         self.disk_error_at = None;
     }
 

@@ -17,7 +17,11 @@ const MAX_STATE_BYTES: usize = 256 << 10;
 const NUMBER_SUFFIX: &[u8] = b" (number)\"";
 
 /// Checks the length of a `line` with a state, which may still be unfinished.
-pub(super) fn check_length(line: &[u8]) -> Result<(), String> {
+///
+/// # Errors
+///
+/// Returns advice if the line is too long.
+pub fn check_length(line: &[u8]) -> Result<(), String> {
     if line.len() <= MAX_STATE_BYTES {
         return Ok(());
     }
@@ -29,7 +33,11 @@ pub(super) fn check_length(line: &[u8]) -> Result<(), String> {
 }
 
 /// Parses a `line` with a state.
-pub(super) fn parse(line: &[u8]) -> Result<Value, String> {
+///
+/// # Errors
+///
+/// Returns the problem if the line is too long, is not JSON, or repeats a key.
+pub fn parse(line: &[u8]) -> Result<Value, String> {
     check_length(line)?;
     let json = quote_inexact_numbers(line);
     let invalid = |error| format!("a `state` is not valid JSON: {error}");

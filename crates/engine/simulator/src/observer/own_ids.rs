@@ -22,14 +22,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use serde_json::{Map, Value};
 use squall_system::{NodeId, NodeSet, RaftTerm};
 
-use crate::raft_events::InvalidLine;
+use super::InvalidLine;
 
 /// The IDs that the nodes of a run have stated.
 ///
 /// A node that replaces a member may state a new ID. The old one still refers to that node, because
 /// it remains in the other members' logs.
 #[derive(Default)]
-pub(crate) struct OwnIds {
+pub(super) struct OwnIds {
     nodes: BTreeMap<String, NodeId>,
     current: BTreeMap<NodeId, String>,
     /// The placeholder of each ID that a configuration has named before any node stated it.
@@ -48,7 +48,7 @@ struct Candidate {
 
 /// The result of translating an event.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Translation {
+pub(super) enum Translation {
     Complete,
     /// The event is a configuration, and some of its members have no node of their own.
     Partial,
@@ -58,24 +58,24 @@ pub(crate) enum Translation {
 
 impl OwnIds {
     /// Returns the ID that `node` has stated last.
-    pub(crate) fn current(&self, node: NodeId) -> Option<&str> {
+    pub(super) fn current(&self, node: NodeId) -> Option<&str> {
         self.current.get(&node).map(String::as_str)
     }
 
     /// Records that `node` has stated `id`. Returns the other node that had this ID until now, if any.
-    pub(crate) fn state(&mut self, node: NodeId, id: &str) -> Option<NodeId> {
+    pub(super) fn state(&mut self, node: NodeId, id: &str) -> Option<NodeId> {
         self.current.insert(node, id.to_owned());
         let previous = self.nodes.insert(id.to_owned(), node)?;
         (previous != node && self.current(previous) == Some(id)).then_some(previous)
     }
 
     /// Records the text by which `id` is ordered in terms.
-    pub(crate) fn state_sort_key(&mut self, id: &str, key: &str) {
+    pub(super) fn state_sort_key(&mut self, id: &str, key: &str) {
         self.sort_keys.insert(id.to_owned(), key.to_owned());
     }
 
     /// Replaces the servers' IDs in the fields of an event with Squall's, in a cluster of `size` nodes.
-    pub(crate) fn translate(
+    pub(super) fn translate(
         &mut self,
         fields: &mut Map<String, Value>,
         size: NodeId,
@@ -180,7 +180,7 @@ impl OwnIds {
 }
 
 /// Returns an ID as text, so that `7` and `"7"` are the same.
-pub(crate) fn text_of(id: &Value) -> Result<String, InvalidLine> {
+pub(super) fn text_of(id: &Value) -> Result<String, InvalidLine> {
     match id {
         Value::String(text) if !text.contains(char::is_control) => Ok(text.clone()),
         Value::Number(number) if !number.is_f64() => Ok(number.to_string()),
