@@ -4,6 +4,9 @@
 // A workload may use the facilities that these lints ban.
 #![allow(clippy::disallowed_types, clippy::disallowed_methods)]
 
+#[path = "workload/connections.rs"]
+mod connections;
+
 use std::collections::HashSet;
 use std::error::Error;
 use std::time::{Duration, Instant, SystemTime};

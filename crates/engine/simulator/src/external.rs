@@ -1,8 +1,10 @@
 //! The interface to a system's own workload: a program that controls some clients, and judges their results.
 //!
 //! The workload runs in turns, like a node. After each turn, the simulator starts the calls that it has
-//! requested. It gets another turn when one of them returns, or when one of its timers is due.
+//! requested, and sends its packets. It gets another turn when a call returns, a packet arrives, or one of
+//! its timers is due.
 
+use std::any::Any;
 use std::sync::Arc;
 
 use squall_history::Operation;
@@ -25,6 +27,8 @@ pub struct Streams {
     pub process: Box<dyn Random>,
     /// One stream for each client.
     pub clients: Vec<Box<dyn Random + Send>>,
+    /// One stream for the runtime and the libraries on each client's machine.
+    pub machines: Vec<Box<dyn Random>>,
 }
 
 /// A workload during one run. Its clients have indexes that start at 0.
@@ -37,6 +41,23 @@ pub trait RunningWorkload {
 
     /// Delivers the result of a client's call, for the next turn.
     fn complete(&mut self, index: usize, operation: Operation);
+
+    /// Takes the packets that the workload has sent.
+    fn take_packets(&mut self) -> Vec<Packet>;
+
+    /// Delivers a node's packet, for the next turn. Returns whether it shows that the node has
+    /// accepted a connection.
+    fn receive(&mut self, now: Nanos, packet: Packet) -> bool;
+}
+
+/// A packet between a node and a [machine](squall_system::server_contract::WORKLOAD_MACHINE) of the workload.
+pub struct Packet {
+    /// The ID of the sender.
+    pub from: NodeId,
+    /// The ID of the recipient.
+    pub to: NodeId,
+    /// The contents, which must have the type of the system's messages.
+    pub body: Box<dyn Any>,
 }
 
 /// The facts about the run that a workload can read during a turn.

@@ -5,7 +5,11 @@
 
 use std::any::Any;
 
-use crate::{Nanos, NodeId, NodeSet, OpKinds, Refusal};
+use crate::{Halt, Nanos, NodeId, NodeSet, OpKinds, RaftEvent, Refusal};
+
+/// The machine on which a workload's function runs, as the sender or recipient of packets. The machine
+/// of its client number `n` has the ID `WORKLOAD_MACHINE + n`.
+pub const WORKLOAD_MACHINE: NodeId = NodeSet::MAX + 1;
 
 /// The properties of a server binary that affect how the engine runs and judges it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -108,6 +112,18 @@ pub struct MachineState<M> {
     pub clock_jumps: i64,
     /// The stack that the previous process has left, unless the power has failed since.
     pub network_stack: Option<Box<dyn NetworkStack<M>>>,
+    /// The simulator's end of the observer, if the node is an application in process that has one.
+    pub observer: Option<Box<dyn ObserverLink>>,
+}
+
+/// The simulator's end of the observer in one process.
+pub trait ObserverLink {
+    /// Returns the number of entries between snapshots, if the run has chosen one.
+    fn snapshot_entries(&self) -> Option<u64>;
+
+    /// Reads the bytes that the observer has `written` in a turn, in which the node may have `sent_data`
+    /// to a peer. Returns the events that are due, and the halt for an invalid line after them.
+    fn end_turn(&mut self, written: &[u8], sent_data: bool) -> (Vec<RaftEvent>, Option<Halt>);
 }
 
 /// The result of [`NetworkStack::run`].

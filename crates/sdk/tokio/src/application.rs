@@ -1,6 +1,6 @@
 //! The trait that describes an application to the simulator.
 
-use squall_system::{ConfigOverrides, Contract, LinkContract, RestartContract};
+use squall_system::{ConfigOverrides, Contract, LinkContract, NodeId, RestartContract};
 
 use crate::Node;
 
@@ -30,7 +30,7 @@ pub trait Application: 'static {
     /// Returns the faults that the application tolerates, the operations it supports and the
     /// settings it honors. The simulator stays within this contract.
     ///
-    /// Most applications start from [`CONTRACT`].
+    /// Start from [`CONTRACT`], or from that of the application's [`Observer`](crate::Observer).
     fn contract(config: &Self::Config) -> Contract;
 
     /// Returns the kind of storage that backs [`Node::data_dir`]. The default is
@@ -38,6 +38,16 @@ pub trait Application: 'static {
     fn storage(config: &Self::Config) -> Storage {
         let _ = config;
         Storage::Simulated
+    }
+
+    /// Returns the names and values of the environment variables that the node with the ID `node` has,
+    /// in addition to those of the test. The default is none.
+    ///
+    /// `std::env::var` finds them, but `std::env::vars` doesn't list them. Don't call
+    /// `std::env::set_var` instead, because all nodes and parallel runs share the real environment.
+    fn environment(config: &Self::Config, node: NodeId) -> Vec<(String, String)> {
+        let _ = (config, node);
+        Vec::new()
     }
 
     /// Returns the configuration for a node that restarts with `overrides` applied. The default

@@ -39,6 +39,16 @@ pub(crate) enum Body {
     Tcp(squall_posix::net::Packet),
 }
 
+impl Packet {
+    /// Returns whether the packet carries anything that the application has sent.
+    pub(crate) fn has_data(&self) -> bool {
+        match &self.0 {
+            Body::Rpc(_) => true,
+            Body::Tcp(segment) => segment.has_data(),
+        }
+    }
+}
+
 impl fmt::Debug for Packet {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Packet").finish_non_exhaustive()

@@ -40,6 +40,10 @@ impl Process {
         match self.never {}
     }
 
+    pub(crate) fn has_runnable_thread(&self) -> bool {
+        match self.never {}
+    }
+
     pub(crate) fn clock_jumped(&self, _: i64) {}
 
     pub(crate) fn finish_submission(&self, _: u64, _: Option<DiskFailure>) {}

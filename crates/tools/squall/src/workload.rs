@@ -3,8 +3,12 @@
 //! A workload gets a simulated process, like a node of a tokio application, and is therefore just as
 //! deterministic. Its clients only queue their calls. The simulator collects the calls after each turn,
 //! and performs them with the same code as the operations of the built-in clients.
+//!
+//! A connection must belong to a client, so that faults can cut it off. But a client library may connect from
+//! any task that it has spawned, and tokio doesn't reveal who has spawned a task. A client can therefore get
+//! a process of its own, on a machine with its own address. All processes run in each turn.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeMap, VecDeque};
 use std::error::Error;
 use std::fmt;
 use std::ops::Range;
@@ -15,8 +19,9 @@ use std::time::Duration;
 use squall_history::client::workload_client;
 use squall_history::{ClientName, Operation};
 use squall_simulator::external::{
-    Call, ExternalWorkload, Progress, RunningWorkload, Streams, View,
+    Call, ExternalWorkload, Packet, Progress, RunningWorkload, Streams, View,
 };
+use squall_system::server_contract::WORKLOAD_MACHINE;
 use squall_system::{Contract, Nanos, NodeId, NodeSet, Op, Random};
 use squall_tokio::{Application, BoxError, Node, Standalone};
 use tokio::sync::oneshot;
@@ -52,6 +57,62 @@ impl Client {
         let (responder, response) = oneshot::channel();
         self.shared.lock().clients[self.index].waiting.push_back((call, responder));
         response.await.expect("the simulator completes every call that is awaited")
+    }
+
+    /// Starts `function` on this client's own machine, and returns a future of its result.
+    ///
+    /// All connections that the function and its tasks open belong to this client, so a fault that names
+    /// the client cuts them off. Those of the workload's own function belong to its first client. The machine
+    /// has a runtime of its own, so share state through an `Arc` or a channel.
+    ///
+    /// # Errors
+    ///
+    /// The future returns the function's error. That also fails the run if the future has been dropped.
+    ///
+    /// # Examples
+    ///
+    /// ```
+    /// use std::error::Error;
+    ///
+    /// use squall::Client;
+    /// use squall::tokio::net::TcpStream;
+    ///
+    /// async fn visit(client: Client) -> Result<(), Box<dyn Error>> {
+    ///     while !client.is_ending() && TcpStream::connect("n1:80").await.is_err() {
+    ///         client.sleep(squall::scenario::MILLISECOND).await;
+    ///     }
+    ///     Ok(())
+    /// }
+    ///
+    /// async fn workload([a, b]: [Client; 2]) -> Result<(), Box<dyn Error>> {
+    ///     let first = a.spawn(visit);
+    ///     let second = b.spawn(visit);
+    ///     first.await?;
+    ///     second.await
+    /// }
+    /// ```
+    pub fn spawn<F>(self, function: F) -> impl Future<Output = Result<(), Box<dyn Error>>> + use<F>
+    where
+        F: AsyncFnOnce(Client) -> Result<(), Box<dyn Error>> + Send + 'static,
+    {
+        let (responder, response) = oneshot::channel();
+        let shared = self.shared.clone();
+        let index = self.index;
+        let start = move || -> Task {
+            let shared = self.shared.clone();
+            Box::pin(async move {
+                let result = function(self).await.map_err(|error| describe(&*error));
+                if let Err(Err(unheard)) = responder.send(result) {
+                    shared.lock().result = Some(Err(unheard));
+                }
+                shared.lock().spawned_functions -= 1;
+            })
+        };
+
+        let mut state = shared.lock();
+        state.spawned_functions += 1;
+        state.unstarted.push((index, Function::new(start)));
+        async { Ok(response.await.expect("a machine runs until the workload ends")?) }
     }
 
     /// Waits for `duration` nanoseconds. Like tokio's timers, this rounds up to a millisecond.
@@ -115,6 +176,23 @@ impl fmt::Debug for Client {
 struct Shared(Arc<Mutex<State>>);
 
 impl Shared {
+    /// Creates the state of a workload with a client for each of the `streams`.
+    fn new(streams: Vec<Box<dyn Random + Send>>) -> Self {
+        let clients = streams.into_iter().map(|random| ClientState {
+            random,
+            waiting: VecDeque::new(),
+            in_flight: None,
+            is_dropped: false,
+        });
+        Shared(Arc::new(Mutex::new(State {
+            view: View::default(),
+            clients: clients.collect(),
+            result: None,
+            unstarted: Vec::new(),
+            spawned_functions: 0,
+        })))
+    }
+
     fn lock(&self) -> MutexGuard<'_, State> {
         self.0.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -125,6 +203,10 @@ struct State {
     clients: Vec<ClientState>,
     /// The result of the user's function, once it has returned.
     result: Option<Result<(), String>>,
+    /// The functions that have been [spawned](Client::spawn) in this turn, each with its client's index.
+    unstarted: Vec<(usize, Function)>,
+    /// The number of spawned functions that have yet to return.
+    spawned_functions: usize,
 }
 
 struct ClientState {
@@ -136,58 +218,59 @@ struct ClientState {
     is_dropped: bool,
 }
 
-/// A user's function, without its type.
-type Function = Arc<dyn Fn(Shared) -> Task + Send + Sync>;
+/// The function that creates the task of a process, on that process's thread. It is only called once.
+#[derive(Clone)]
+struct Function(Arc<Mutex<Option<Start>>>);
 
-type Task = Pin<Box<dyn Future<Output = Result<(), Box<dyn Error>>>>>;
+type Start = Box<dyn FnOnce() -> Task + Send>;
+type Task = Pin<Box<dyn Future<Output = ()>>>;
+
+impl Function {
+    fn new(start: impl FnOnce() -> Task + Send + 'static) -> Self {
+        Function(Arc::new(Mutex::new(Some(Box::new(start)))))
+    }
+}
+
+impl Application for Function {
+    type Config = Function;
+
+    fn contract(_: &Function) -> Contract {
+        unreachable!("the process is not a node")
+    }
+
+    async fn run(Function(start): Function, _: Node) -> Result<(), BoxError> {
+        let start = start.lock().unwrap_or_else(PoisonError::into_inner).take();
+        start.expect("a workload's process never restarts")().await;
+        std::future::pending().await
+    }
+}
 
 /// Wraps a user's async function for the simulator.
 pub(crate) fn erase<const N: usize>(
     workload: impl AsyncFn([Client; N]) -> Result<(), Box<dyn Error>> + Send + Sync + 'static,
 ) -> ExternalWorkload {
     let workload = Arc::new(workload);
-    let function: Function = Arc::new(move |shared| {
-        let workload = Arc::clone(&workload);
+    let start = move |streams: Streams| -> Result<Box<dyn RunningWorkload>, String> {
+        let shared = Shared::new(streams.clients);
         let clients = std::array::from_fn(|index| Client { index, shared: shared.clone() });
-        Box::pin(async move { workload(clients).await })
-    });
-    ExternalWorkload {
-        clients: N as u64,
-        start: Arc::new(move |streams| start(&function, streams)),
-    }
-}
 
-fn start(function: &Function, streams: Streams) -> Result<Box<dyn RunningWorkload>, String> {
-    let clients = streams.clients.into_iter();
-    let clients = clients.map(|random| ClientState {
-        random,
-        waiting: VecDeque::new(),
-        in_flight: None,
-        is_dropped: false,
-    });
-    let state = State { view: View::default(), clients: clients.collect(), result: None };
-    let shared = Shared(Arc::new(Mutex::new(state)));
+        let workload = Arc::clone(&workload);
+        let for_result = shared.clone();
+        let main = Function::new(move || {
+            Box::pin(async move {
+                let result = workload(clients).await.map_err(|error| describe(&*error));
+                for_result.lock().result.get_or_insert(result);
+            })
+        });
 
-    let process =
-        Standalone::start::<Main>(&(Arc::clone(function), shared.clone()), streams.process)?;
-    Ok(Box::new(Running { process, shared }))
-}
-
-/// The main function of a workload's process.
-struct Main;
-
-impl Application for Main {
-    type Config = (Function, Shared);
-
-    fn contract(_: &Self::Config) -> Contract {
-        unreachable!("the process is not a node")
-    }
-
-    async fn run((function, shared): Self::Config, _: Node) -> Result<(), BoxError> {
-        let result = function(shared.clone()).await.map_err(|error| describe(&*error));
-        shared.lock().result = Some(result);
-        std::future::pending().await
-    }
+        let process = Standalone::start::<Function>(WORKLOAD_MACHINE, &main, streams.process)?;
+        Ok(Box::new(Running {
+            processes: BTreeMap::from([(WORKLOAD_MACHINE, process)]),
+            streams: streams.machines.into_iter().map(Some).collect(),
+            shared,
+        }))
+    };
+    ExternalWorkload { clients: N as u64, start: Arc::new(start) }
 }
 
 /// Returns the message of `error`, followed by its causes.
@@ -197,24 +280,77 @@ fn describe(error: &dyn Error) -> String {
 }
 
 struct Running {
-    process: Standalone,
+    /// The process on each machine that has been started.
+    processes: BTreeMap<NodeId, Standalone>,
+    /// The random stream of each client's machine, until that starts.
+    streams: Vec<Option<Box<dyn Random>>>,
     shared: Shared,
+}
+
+impl Running {
+    /// Gives each process a turn. Returns the time of the next turn, or the call that can't be simulated.
+    fn run_processes(&mut self, now: Nanos) -> Result<Option<Nanos>, String> {
+        let mut deadlines = Vec::new();
+        for process in self.processes.values() {
+            deadlines.extend(process.run(now)?);
+        }
+
+        let unstarted = std::mem::take(&mut self.shared.lock().unstarted);
+        for (index, function) in unstarted {
+            let random = self.streams[index].take().ok_or("it spawned one client twice")?;
+            let id = WORKLOAD_MACHINE + 1 + index as u64;
+            self.processes.insert(id, Standalone::start::<Function>(id, &function, random)?);
+        }
+
+        // A new process needs a turn at once, and so does one that another has woken, for example
+        // through a channel.
+        if self.processes.len() > 1 && self.processes.values().any(Standalone::is_woken) {
+            deadlines.push(now);
+        }
+        Ok(deadlines.into_iter().min())
+    }
+}
+
+impl Drop for Running {
+    fn drop(&mut self) {
+        // A function that has never started owns its client, and so would keep the state alive.
+        self.processes.clear();
+        let _unstarted = std::mem::take(&mut self.shared.lock().unstarted);
+    }
 }
 
 impl RunningWorkload for Running {
     fn run(&mut self, view: View) -> Progress {
         self.shared.lock().view = view;
-        let wake_at = match self.process.run(view.now) {
+        let wake_at = match self.run_processes(view.now) {
             Ok(wake_at) => wake_at,
             Err(call) => return Progress::Unsupported(call),
         };
 
         // A spawned task that still has a client may have checks left, so success must wait for it.
         let mut state = self.shared.lock();
-        let is_over = state.clients.iter().all(|client| client.is_dropped);
+        let is_over =
+            state.spawned_functions == 0 && state.clients.iter().all(|client| client.is_dropped);
         match state.result.take_if(|result| is_over || result.is_err()) {
             Some(result) => Progress::Returned(result),
             None => Progress::Waiting { wake_at },
+        }
+    }
+
+    fn take_packets(&mut self) -> Vec<Packet> {
+        let mut packets = Vec::new();
+        for (&from, process) in &self.processes {
+            for (to, body) in process.take_packets() {
+                packets.push(Packet { from, to, body: Box::new(body) });
+            }
+        }
+        packets
+    }
+
+    fn receive(&mut self, now: Nanos, Packet { from, to, body }: Packet) -> bool {
+        match (self.processes.get(&to), body.downcast()) {
+            (Some(process), Ok(body)) => process.receive(now, from, *body),
+            _ => false,
         }
     }
 

@@ -6,6 +6,8 @@
 //! * Its process may start again while its machine stays up, as after a failed attempt to join. A
 //!   process may also create its Raft node again.
 //! * It may be restarted on a wiped or damaged disk, where a library must refuse to start.
+//!
+//! An application in process that has an observer reports the same events, but has no operator.
 
 use std::hint::cold_path;
 
@@ -87,23 +89,28 @@ impl Checker {
         all.filter(|node| self.replicas[*node].since.durable.is_none()).collect()
     }
 
-    /// Follows the formation of the cluster, and the processes that the operator starts.
+    /// Follows the formation of the cluster, the processes that the operator starts, and the events
+    /// that only observers report.
     #[inline(always)]
     pub(super) fn observe_server(&mut self, event: &Event) {
-        if !self.has_operator {
+        if !self.has_operator && !self.is_black_box {
             return;
         }
 
         cold_path();
 
-        self.formation.observe(event);
-        self.replicated.observe(event);
+        if self.has_operator {
+            self.formation.observe(event);
+            self.replicated.observe(event);
+        }
 
         match event.kind {
             EventKind::Formed {} if self.membership().voters.len() > 1 => {
                 self.election_safety.reveal_leaders();
             }
-            EventKind::Launch { node, .. } => self.servers.recovered.remove(node),
+            EventKind::Start { node, .. } | EventKind::Launch { node, .. } => {
+                self.servers.recovered.remove(node);
+            }
             EventKind::Ready { node } => self.servers.forcing.remove(node),
             EventKind::Replace { node } => self.servers.identified.remove(node),
             EventKind::Members { node, members } => {

@@ -65,7 +65,7 @@ impl Cluster {
         let system = system.map_err(|halt| recovery.refusal(world, halt))?;
 
         recovery.node.effects = effects;
-        recovery.node.host(world, system);
+        recovery.node.host(world, system, None);
         recovery.run(world, patience)
     }
 }

@@ -406,6 +406,7 @@ impl EventStream {
             }
         }
         self.pending.push(event);
+        self.shared.has_events.set(true);
         Ok(())
     }
 
@@ -415,9 +416,16 @@ impl EventStream {
         matches!(conf, RaftEvent::Conf { index: Some(0), .. }) && !self.host.is_founder()
     }
 
-    /// Takes the events that are due at the end of a turn, in which the node may have `sent_data` to
-    /// a peer.
-    pub fn take_due(&mut self, sent_data: bool) -> Vec<RaftEvent> {
+    /// Ends a turn, in which the node may have `sent_data` to a peer. Returns the events that are due,
+    /// and the halt for the first invalid line if there was one. The events before that line still count.
+    pub fn end_turn(&mut self, sent_data: bool) -> (Vec<RaftEvent>, Option<Halt>) {
+        let halt = self.error.as_ref().map(Halt::from);
+
+        // After an invalid line, no packet leaves the node, and its recovery may be incomplete.
+        (self.take_due(sent_data && halt.is_none()), halt)
+    }
+
+    fn take_due(&mut self, sent_data: bool) -> Vec<RaftEvent> {
         // A member may have started since the node's last event. If the node is idle, it would keep
         // that member's placeholder, and seem to disagree with the others.
         if self.has_conf && self.error.is_none() {
@@ -434,12 +442,6 @@ impl EventStream {
                 std::mem::take(&mut self.pending)
             }
         }
-    }
-
-    /// Returns the halt for the first invalid line, if there was one.
-    #[must_use]
-    pub fn halt(&self) -> Option<Halt> {
-        self.error.as_ref().map(Halt::from)
     }
 }
 

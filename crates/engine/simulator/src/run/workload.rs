@@ -2,7 +2,8 @@
 //!
 //! The workload starts with the built-in clients. When the fault phase ends, its new calls are *held*,
 //! because a call could rescue a stuck cluster or repair a replica before it is read. They are released
-//! after the final reads, so the workload's own final check meets a cluster that has recovered.
+//! after the final reads, so the workload's own final check meets a cluster that has recovered. For
+//! the same reason, the packets of its own connections are lost meanwhile, and TCP repeats them later.
 //!
 //! ```text
 //! faults          probe, recovery, final reads    await the workload    final writes, durability
@@ -13,7 +14,8 @@ use squall_environment::StreamKey;
 use squall_history::Outcome;
 use squall_history::client::{workload_client, workload_number};
 use squall_system::panics::catch_panic;
-use squall_system::{ClientId, Key, Nanos, Random};
+use squall_system::server_contract::WORKLOAD_MACHINE;
+use squall_system::{ClientId, Key, Nanos, NodeId, Random};
 use squall_trace::text::format_bytes;
 use squall_trace::{
     Event, EventKind, HealthResult, Inconclusive, InconclusiveCause, Violation, WORKLOAD,
@@ -22,7 +24,9 @@ use squall_trace::{
 use super::waiting::{Step, describe};
 use super::{Simulator, Stop};
 use crate::client::{Caller, Client};
-use crate::external::{Call, ExternalWorkload, Progress, RunningWorkload, Streams, View};
+use crate::cluster::Cluster;
+use crate::erased::Message;
+use crate::external::{Call, ExternalWorkload, Packet, Progress, RunningWorkload, Streams, View};
 use crate::world::account::AWAIT_WORKLOAD;
 use crate::world::{ScheduledEvent, World};
 
@@ -48,7 +52,12 @@ impl Driver {
     pub(super) fn start(workload: &ExternalWorkload, world: &mut World<'_>) -> Self {
         let ids = (1..=workload.clients).map(workload_client);
         let stream = |id| Box::new(world.rng.stream(StreamKey::Client(id)));
+        let machine_stream = |number| -> Box<dyn Random> {
+            let id = WORKLOAD_MACHINE + number;
+            Box::new(world.rng.stream(StreamKey::Node { id, incarnation: 0 }))
+        };
         let streams = Streams {
+            machines: (1..=workload.clients).map(machine_stream).collect(),
             process: stream(workload_client(0)),
             clients: ids.clone().map(|id| stream(id) as Box<dyn Random + Send>).collect(),
         };
@@ -63,9 +72,9 @@ impl Driver {
     }
 
     /// Gives the workload a turn, unless an earlier wake-up has superseded this one.
-    pub(super) fn wake(&mut self, world: &mut World<'_>) {
+    pub(super) fn wake(&mut self, world: &mut World<'_>, cluster: &Cluster) {
         if self.wake_at.take_if(|at| *at == world.now()).is_some() {
-            self.take_turn(world, Event::NO_CAUSE);
+            self.take_turn(world, cluster, Event::NO_CAUSE);
         }
     }
 
@@ -73,6 +82,7 @@ impl Driver {
     pub(super) fn handle(
         &mut self,
         world: &mut World<'_>,
+        cluster: &Cluster,
         id: ClientId,
         handle: impl FnOnce(&mut Client, &mut World<'_>),
     ) {
@@ -82,10 +92,24 @@ impl Driver {
 
         self.has_success |= matches!(operation.outcome, Outcome::Ok { .. });
         running.complete(index, operation);
-        self.take_turn(world, seq);
+        self.take_turn(world, cluster, seq);
     }
 
-    fn take_turn(&mut self, world: &mut World<'_>, cause: u64) {
+    /// Passes a node's packet to one of the workload's machines, and resumes the workload.
+    pub(super) fn receive(
+        &mut self,
+        world: &mut World<'_>,
+        cluster: &Cluster,
+        (from, to): (NodeId, NodeId),
+        message: Message,
+    ) {
+        let Some(running) = &mut self.running else { return };
+        let packet = Packet { from, to, body: message.into_inner() };
+        self.has_success |= running.receive(world.now(), packet);
+        self.take_turn(world, cluster, Event::NO_CAUSE);
+    }
+
+    fn take_turn(&mut self, world: &mut World<'_>, cluster: &Cluster, cause: u64) {
         let Some(running) = &mut self.running else { return };
         let view = View {
             now: world.now(),
@@ -96,6 +120,7 @@ impl Driver {
         world.instrumentation.begin_workload_turn();
         let progress = world.call_node(WORKLOAD, || running.run(view));
         world.end_turn(cause);
+        self.send_packets(world, cluster);
 
         match progress {
             Ok(Progress::Waiting { wake_at }) => {
@@ -132,6 +157,25 @@ impl Driver {
         }
     }
 
+    /// Sends the packets of the latest turn, unless the calls are held.
+    fn send_packets(&mut self, world: &mut World<'_>, cluster: &Cluster) {
+        let Some(running) = &mut self.running else { return };
+        for Packet { from, to, body } in running.take_packets() {
+            let Some(message) = cluster.to_message(body) else {
+                return reject(
+                    world,
+                    "it opened a connection, but only a tokio application has ports",
+                );
+            };
+            if to > world.nodes() {
+                return reject(world, &describe_missing_node("connected to", to));
+            }
+            if !self.are_calls_held {
+                world.send_outside_message(from, to, message);
+            }
+        }
+    }
+
     /// Starts the next call of each idle client, unless the calls are held.
     fn start_calls(&mut self, world: &mut World<'_>) {
         let Some(running) = self.running.as_mut().filter(|_| !self.are_calls_held) else { return };
@@ -161,9 +205,7 @@ impl Driver {
 /// Returns the reason why a workload must not make `call`, if there is one.
 fn describe_mistake(world: &World<'_>, Call { op, node }: &Call) -> Option<String> {
     if let Some(node) = node.filter(|node| !(1..=world.nodes()).contains(node)) {
-        return Some(format!(
-            "it called n{node}, which doesn't exist; choose one of `Client::nodes`"
-        ));
+        return Some(describe_missing_node("called", node));
     }
 
     // The built-in clients would read a value that is not in their history.
@@ -174,6 +216,10 @@ fn describe_mistake(world: &World<'_>, Call { op, node }: &Call) -> Option<Strin
         ));
     }
     None
+}
+
+fn describe_missing_node(action: &str, node: NodeId) -> String {
+    format!("it {action} n{node}, which doesn't exist; choose one of `Client::nodes`")
 }
 
 /// Returns whether the built-in clients may use `key`: it is scripted, or looks like `k0` or `end1`.

@@ -6,11 +6,11 @@
 mod socket;
 
 use std::cell::{Cell, RefCell};
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::os::fd::RawFd;
 use std::rc::Rc;
 
-use squall_posix::net::{self, Network, Readiness};
+use squall_posix::net::{self, End, Network, Readiness};
 use squall_posix::socket::{Bindings, InetSocket, Options, Protocol};
 use squall_system::{BootContext, Effect, Nanos, NodeId, NodeSet};
 
@@ -35,8 +35,10 @@ pub(super) struct Sockets {
     /// The registrations with the runtime's `epoll`, by the [number](Descriptor::number) of their
     /// descriptor.
     watches: RefCell<BTreeMap<u64, Watch>>,
-    /// The stack's count of packets when no watch had an event. Any call on a socket clears it.
-    quiet_at: Cell<Option<u64>>,
+    /// The watches that may have an event. Those without a connection, such as a listener's, always may.
+    awake: RefCell<BTreeSet<u64>>,
+    /// The other watches, each under its connection.
+    asleep: RefCell<BTreeSet<(End, u64)>>,
 }
 
 struct Descriptor {
@@ -84,7 +86,8 @@ impl Sockets {
             descriptors: RefCell::default(),
             descriptors_opened: Cell::new(0),
             watches: RefCell::default(),
-            quiet_at: Cell::new(None),
+            awake: RefCell::default(),
+            asleep: RefCell::default(),
         }
     }
 
@@ -95,17 +98,33 @@ impl Sockets {
 
     /// Returns whether `epoll` has anything to report.
     pub(super) fn has_events(&self) -> bool {
-        let network = self.network.borrow();
-        if self.quiet_at.get() == Some(network.packets_received) {
-            return false;
-        }
+        self.wake_watches();
 
+        // Put the connections without events to sleep, so that they cost nothing until they change.
+        let network = self.network.borrow();
         let watches = self.watches.borrow();
-        let has_events = watches.values().any(|watch| watch.unreported(&network).is_some());
-        if !has_events {
-            self.quiet_at.set(Some(network.packets_received));
-        }
+        let mut has_events = false;
+        self.awake.borrow_mut().retain(|number| {
+            let Some(watch) = watches.get(number) else { return false };
+            if watch.unreported(&network).is_some() {
+                has_events = true;
+                return true;
+            }
+
+            let Some(end) = watch.interest.description.end() else { return true };
+            self.asleep.borrow_mut().insert((end, *number));
+            false
+        });
         has_events
+    }
+
+    /// Wakes the watches whose connections may have changed.
+    fn wake_watches(&self) {
+        let mut asleep = self.asleep.borrow_mut();
+        for end in self.network.borrow().active_ends() {
+            let woken = asleep.extract_if((end, 0)..=(end, u64::MAX), |_| true);
+            self.awake.borrow_mut().extend(woken.map(|(_, number)| number));
+        }
     }
 
     /// Fills `out` with the events that haven't been reported, and returns their number.
@@ -116,7 +135,9 @@ impl Sockets {
 
         let network = self.network.borrow();
         let mut count = 0;
-        for watch in self.watches.borrow_mut().values_mut() {
+        let mut watches = self.watches.borrow_mut();
+        for number in self.awake.borrow().iter() {
+            let watch = watches.get_mut(number).expect("`has_events` has removed the closed ones");
             let Some(slot) = out.get_mut(count) else { break };
             if let Some(ready) = watch.unreported(&network) {
                 watch.reported = Some(ready.edges);
@@ -157,6 +178,13 @@ impl Process {
             self.node.push(Effect::Send { to, message: Packet(Body::Tcp(packet)), report: None });
         }
         result
+    }
+
+    /// Advances the TCP stack to the machine's monotonic time `now`.
+    pub(super) fn advance_network(&self, now: Nanos) {
+        // The stack is about to forget which of its connections have changed.
+        self.sockets.wake_watches();
+        self.with_network(|network| network.advance(now));
     }
 
     pub(crate) fn receive_packet(&self, from: NodeId, packet: net::Packet) {
@@ -232,7 +260,7 @@ impl Thread {
         if let Some(event) = event {
             let interest = Interest { description: Rc::clone(description), events: event.events };
             watches.insert(*number, Watch { interest, token: event.u64, reported: None });
-            sockets.quiet_at.set(None);
+            sockets.awake.borrow_mut().insert(*number);
         } else {
             watches.remove(number);
         }

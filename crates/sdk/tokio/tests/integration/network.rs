@@ -270,3 +270,33 @@ fn node_sees_the_environment_without_its_proxies() {
     assert_eq!(reader.log(), ["[true, false, false, false]"]);
     assert!(std::env::var("HTTP_PROXY").is_ok());
 }
+
+#[test]
+fn idle_connections_wake_up_beside_a_busy_one() {
+    let idle: usize = std::env::var("IDLE").map_or(300, |n| n.parse().unwrap());
+    let rounds: usize = std::env::var("ROUNDS").map_or(100, |n| n.parse().unwrap());
+    let exchange = script(move |node, log| async move {
+        if node.id() == 1 {
+            let listener = TcpListener::bind("0.0.0.0:80").await?;
+            loop {
+                let (mut reader, mut writer) = listener.accept().await?.0.into_split();
+                tokio::spawn(async move { tokio::io::copy(&mut reader, &mut writer).await });
+            }
+        }
+
+        sleep(millis(100)).await;
+        let mut streams = Vec::new();
+        for _ in 0..=idle {
+            streams.push(TcpStream::connect("n1:80").await?);
+        }
+
+        // Keep the first connection busy, and then use each of the others once.
+        for index in std::iter::repeat_n(0, rounds).chain(1..=idle) {
+            streams[index].write_u8(7).await?;
+            assert_eq!(streams[index].read_u8().await?, 7);
+        }
+        log.push("done");
+        Ok(())
+    });
+    assert_eq!(exchange.nodes(2).seconds(10 + rounds as u64 / 100).log(), ["done"]);
+}

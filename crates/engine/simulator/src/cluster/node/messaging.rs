@@ -9,7 +9,6 @@ use squall_system::{Input, NodeId, Refusal, Reply, Request, RequestId};
 
 use super::SimNode;
 use crate::erased::Message;
-use crate::operator::OPERATOR;
 use crate::world::{ScheduledNodeEvent, World};
 
 /// The delay before a sender learns that a message was not delivered.
@@ -53,8 +52,8 @@ impl SimNode {
 
         if let Err(error) = world.bounds().node("its message", to) {
             cold_path();
-            if to == OPERATOR && world.checker().has_operator() {
-                return world.send_operator_message(self.id, to, message);
+            if world.is_outside_machine(to) {
+                return world.send_outside_message(self.id, to, message);
             }
 
             // Without checksums, the address may come from a corrupted message.

@@ -3,13 +3,12 @@
 //! When a process exits or is killed, its kernel still delivers the data that it has written, ends its
 //! streams, and refuses new connections. Only a machine without power is silent.
 
-use squall_system::server_contract::{MachineState, NetworkStack, StackTurn};
-use squall_system::{Effect, Nanos, NodeId};
+use squall_system::server_contract::{MachineState, NetworkStack, ObserverLink, StackTurn};
+use squall_system::{Effect, Nanos, NodeId, NodeSet};
 use squall_trace::Event;
 
 use super::SimNode;
 use crate::erased::{Instance, Message};
-use crate::operator::OPERATOR;
 use crate::world::{ScheduledEvent, World};
 
 /// The stack of a node that is down, with its timer.
@@ -26,11 +25,16 @@ impl LeftStack {
 
 impl SimNode {
     /// Hosts a system that has just booted, and gives it the stack that its predecessor has left.
-    pub(in crate::cluster) fn host(&mut self, world: &World<'_>, mut system: Box<dyn Instance>) {
+    pub(in crate::cluster) fn host(
+        &mut self,
+        world: &World<'_>,
+        mut system: Box<dyn Instance>,
+        observer: Option<Box<dyn ObserverLink>>,
+    ) {
         let network_stack = self.left_stack.take().map(|left| left.stack);
         if world.contract().server.has_kernel {
             let clock_jumps = world.instrumentation.clock_jumps(self.id);
-            system.inherit_machine(MachineState { clock_jumps, network_stack });
+            system.inherit_machine(MachineState { clock_jumps, network_stack, observer });
         }
         self.system.start(system);
         self.share_late_thread(world);
@@ -77,8 +81,8 @@ impl SimNode {
         let StackTurn { packets, wake_after } = left.stack.run(now, arrival);
 
         for (to, packet) in packets {
-            if to == OPERATOR {
-                world.send_operator_message(self.id, to, packet);
+            if !(1..=NodeSet::MAX).contains(&to) {
+                world.send_outside_message(self.id, to, packet);
             } else {
                 let summary = packet.summary();
                 world.send((self.id, to), packet, &summary, None, cause);

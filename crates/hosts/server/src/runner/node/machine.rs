@@ -242,11 +242,8 @@ impl NodeMachine {
     /// events before that line are still checked.
     pub(super) fn report_raft_events(&self, effects: &Effects<Packet>) -> Result<(), Halt> {
         let stream = &mut self.log.borrow_mut().raft_events;
-        let halt = stream.halt();
-
-        // After an invalid line, no packet leaves the node, and its recovery may be incomplete.
-        let sent_data = halt.is_none() && self.outbox.has_data_for_peer();
-        for event in stream.take_due(sent_data) {
+        let (events, halt) = stream.end_turn(self.outbox.has_data_for_peer());
+        for event in events {
             effects.push(Effect::RaftEvent(event));
         }
         halt.map_or(Ok(()), Err)

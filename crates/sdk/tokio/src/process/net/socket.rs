@@ -6,7 +6,7 @@ use std::net::{Ipv4Addr, Ipv6Addr, SocketAddr, SocketAddrV4};
 use std::rc::Rc;
 
 use libc::{EAGAIN, EALREADY, EINPROGRESS, IPPROTO_IPV6, SOL_SOCKET};
-use squall_posix::net::{Network, Readiness};
+use squall_posix::net::{End, Network, Readiness};
 use squall_posix::socket::{InetSocket, Options};
 
 use super::{Interest, Result};
@@ -27,6 +27,10 @@ impl Description {
             options: RefCell::new(options),
             is_nonblocking: Cell::new(is_nonblocking),
         })
+    }
+
+    pub(super) fn end(&self) -> Option<End> {
+        self.inet.borrow().end()
     }
 
     pub(super) fn readiness(&self, network: &Network) -> Readiness {
@@ -221,7 +225,6 @@ impl<'a> Socket<'a> {
         self.thread.write_back_mappings();
 
         let process = self.thread.process();
-        process.sockets.quiet_at.set(None);
         process.with_network(|network| call(&mut self.description.inet.borrow_mut(), network))
     }
 
