@@ -31,12 +31,13 @@ use crate::test_dir::{CompletedProcess, TestDir};
 const CARGO_RUN: &str = "cargo run -p squall-cli -- ";
 
 /// The pages whose Rust code is quoted from the example applications.
-const QUOTING_PAGES: [&str; 6] = [
+const QUOTING_PAGES: [&str; 7] = [
     "crates/book/src/guide/observe-openraft.md",
     "crates/book/src/guide/observe-raft-rs.md",
     "crates/book/src/guide/openraft.md",
     "crates/book/src/guide/raft-rs.md",
     "crates/book/src/guide/several-groups.md",
+    "crates/book/src/guide/tokio.md",
     "crates/book/src/guide/workloads.md",
 ];
 
@@ -503,6 +504,10 @@ fn quoted_code_matches_the_example_applications() {
         include_str!("../../../examples/raft-rs-kv/tests/simulation/sut.rs"),
         include_str!("../../../hosts/server/examples/openraft-fixture/main.rs"),
         include_str!("../../../hosts/server/examples/raft-rs-fixture.rs"),
+        include_str!("../../../third-party/ecosystem/examples/store/examples/squall.rs"),
+        include_str!("../../../third-party/ecosystem/examples/store/tests/simulation/main.rs"),
+        include_str!("../../../third-party/ecosystem/examples/store/tests/simulation/sut.rs"),
+        include_str!("../../../third-party/ecosystem/examples/store/tests/simulation/workload.rs"),
     );
     let lines = |text: &str| text.lines().map(|line| line.trim().to_owned()).collect::<Vec<_>>();
     let examples = lines(examples);
@@ -511,6 +516,21 @@ fn quoted_code_matches_the_example_applications() {
         for line in page.blocks("rust,ignore").flat_map(|(_, block)| lines(block)) {
             assert!(line == "// ..." || examples.contains(&line), "{path} misquotes `{line}`");
         }
+    }
+}
+
+/// The ecosystem's tests compile the guide's example, and so prove that these lines are enough.
+#[test]
+fn guide_to_tokio_has_the_manifest_of_its_example() {
+    let package = include_str!("../../../third-party/ecosystem/examples/store/Cargo.toml");
+    let workspace = include_str!("../../../third-party/ecosystem/Cargo.toml");
+    let manifests = format!("{package}\n{workspace}").replace("../../../..", "PATH/crates");
+
+    let page = Page::read(Path::new("crates/book/src/guide/tokio.md"));
+    let tables = Vec::from_iter(page.blocks("toml,ignore").map(|(_, block)| block.trim()));
+    assert!(tables.iter().any(|table| table.starts_with("[dev-dependencies]")));
+    for table in tables {
+        assert!(manifests.contains(&format!("\n{table}\n\n")), "the example differs from\n{table}");
     }
 }
 
