@@ -3,7 +3,6 @@
 //! The rules are the same whether the observed program is a server or runs in process. Each start of a
 //! program gets an [`EventStream`], and its [`Host`] supplies the few facts that depend on the route.
 
-pub(crate) mod in_process;
 mod own_ids;
 pub mod states;
 mod stream;
@@ -58,9 +57,9 @@ pub struct SharedRecords {
     /// The configuration at index 0 that a founder has reported.
     founding_conf: Cell<Option<RaftEvent>>,
     /// Whether any event has been passed on.
-    has_events: Cell<bool>,
+    pub(crate) has_events: Cell<bool>,
     /// The nodes that are running in process.
-    running: RefCell<NodeSet>,
+    pub(crate) running: RefCell<NodeSet>,
 }
 
 /// The reason why a line of a node's events can't be passed on to the checks.

@@ -3,7 +3,16 @@
 use std::collections::BTreeMap;
 use std::ffi::{CStr, CString};
 
-use crate::observer;
+use squall_system::server_contract::ObserverLink;
+
+/// The path of the device that takes an observer's events.
+pub(crate) const EVENTS_PATH: &str = "/dev/raft-events";
+
+const EVENTS_VARIABLE: &str = "SQUALL_RAFT_EVENTS";
+const SNAPSHOT_VARIABLE: &str = "SQUALL_SNAPSHOT_ENTRIES";
+
+/// The variables that an observer reads.
+const OBSERVER_VARIABLES: [&str; 3] = [EVENTS_VARIABLE, SNAPSHOT_VARIABLE, "SQUALL_RAFT_GROUP"];
 
 /// A proxy from the developer's shell would change the run, and no node could reach it.
 const PROXY_VARIABLES: [&str; 4] = ["all_proxy", "http_proxy", "https_proxy", "no_proxy"];
@@ -32,7 +41,16 @@ impl Environment {
 
     /// Returns whether no node sees the real value of this variable.
     pub(crate) fn hides(name: &str) -> bool {
-        observer::VARIABLES.contains(&name)
+        OBSERVER_VARIABLES.contains(&name)
             || PROXY_VARIABLES.iter().any(|proxy| name.eq_ignore_ascii_case(proxy))
     }
+}
+
+/// Returns the variables that switch an observer on.
+pub(crate) fn for_observer(link: &dyn ObserverLink) -> Vec<(String, String)> {
+    let mut variables = vec![(EVENTS_VARIABLE.to_owned(), EVENTS_PATH.to_owned())];
+    if let Some(entries) = link.snapshot_entries() {
+        variables.push((SNAPSHOT_VARIABLE.to_owned(), entries.to_string()));
+    }
+    variables
 }

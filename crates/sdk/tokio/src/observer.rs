@@ -10,19 +10,10 @@ use squall_system::RaftEventKind::{
     Append, Apply, Commit, Compact, Conf, Persisted, Recovered, Role, SnapshotInstalled,
     SnapshotTaken, Truncate, Vote,
 };
-use squall_system::server_contract::{ObserverLink, ServerContract};
+use squall_system::server_contract::ServerContract;
 use squall_system::{Contract, Nanos, RaftEventKinds, SettingsSupport, Support};
 
 use crate::CONTRACT;
-
-/// The path of the device that takes the events.
-pub(crate) const EVENTS_PATH: &str = "/dev/raft-events";
-
-const EVENTS_VARIABLE: &str = "SQUALL_RAFT_EVENTS";
-const SNAPSHOT_VARIABLE: &str = "SQUALL_SNAPSHOT_ENTRIES";
-
-/// The variables that an observer reads.
-pub(crate) const VARIABLES: [&str; 3] = [EVENTS_VARIABLE, SNAPSHOT_VARIABLE, "SQUALL_RAFT_GROUP"];
 
 /// The observer that `squall init --observe` has added to a service.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -92,13 +83,4 @@ impl Observer {
             ..CONTRACT
         }
     }
-}
-
-/// Returns the variables that switch an observer on.
-pub(crate) fn environment(link: &dyn ObserverLink) -> Vec<(String, String)> {
-    let mut variables = vec![(EVENTS_VARIABLE.to_owned(), EVENTS_PATH.to_owned())];
-    if let Some(entries) = link.snapshot_entries() {
-        variables.push((SNAPSHOT_VARIABLE.to_owned(), entries.to_string()));
-    }
-    variables
 }

@@ -120,9 +120,11 @@ fn malformed_line_is_a_setup_error() {
 #[test]
 fn observer_that_never_reports_is_a_setup_error() {
     let reading = "cluster = { nodes = 1, clients = 1 }\nworkload.mix = { get = 1 }";
-    let (report, _) = run(&reporting(&[]), reading);
-    assert!(report.verdict.is_setup_error(), "{:?}", report.verdict);
-    assert!(report.setup_error.unwrap().contains("no node has reported an event"));
+    for scenario in [reading, ONE_NODE] {
+        let (report, _) = run(&reporting(&[]), scenario);
+        assert!(report.verdict.is_setup_error(), "{:?}", report.verdict);
+        assert!(report.setup_error.unwrap().contains("no node has reported an event"));
+    }
 
     let (report, _) = run(&reporting(&[RECOVERED, FOLLOWER]), reading);
     assert_eq!(report.setup_error, None);

@@ -7,8 +7,8 @@ use squall_system::server_contract::ObserverLink;
 use squall_system::{Halt, NodeId, NodeSet, RaftEvent, Support};
 use squall_trace::{EventKind, abridge};
 
-use super::{EventStream, Host, SharedRecords, Source};
-use crate::cluster::SimNode;
+use super::{Cluster, SimNode};
+use crate::observer::{EventStream, Host, SharedRecords, Source};
 use crate::plan::initial_voters;
 use crate::recorder::instrumentation::Instrumentation;
 use crate::world::World;
@@ -16,12 +16,12 @@ use crate::world::World;
 const MAX_MESSAGE_LETTERS: usize = 600;
 
 /// Returns whether the nodes run in process, and report through an observer.
-pub(crate) fn is_observed(world: &World<'_>) -> bool {
+pub(super) fn is_observed(world: &World<'_>) -> bool {
     world.contract().server.is_black_box && !world.checker().has_operator()
 }
 
 /// Creates the link to the observer of a `node` that is starting.
-pub(crate) fn link(
+pub(super) fn link(
     world: &World<'_>,
     node: &SimNode,
     shared: &Rc<SharedRecords>,
@@ -49,14 +49,17 @@ pub(crate) fn link(
     })
 }
 
-/// Makes the run a setup error if its nodes have served a client, but no observer has reported. The
-/// checks would take that silence for a bug, or would pass without data.
-pub(crate) fn check_not_silent(world: &mut World<'_>, shared: &SharedRecords) {
-    if is_observed(world) && world.counters_mut().ok > 0 && !shared.has_events.get() {
-        let problem = "the contract declares an observer, but no node has reported an event. Check \
+impl Cluster {
+    /// Makes the run a setup error if its nodes have worked, but no observer has reported. The
+    /// checks would take that silence for a bug, or would pass without data.
+    pub(crate) fn check_observers(&self, world: &mut World<'_>) {
+        let has_worked = world.counters_mut().ok > 0 || world.conclusions.has_reached_end;
+        if is_observed(world) && has_worked && !self.event_records.has_events.get() {
+            let problem = "the contract declares an observer, but no node has reported an event. Check \
                        that the test's build includes the observer, and that any \
                        $SQUALL_RAFT_GROUP names a group that exists";
-        world.conclusions.setup_error.get_or_insert_with(|| problem.to_owned());
+            world.conclusions.setup_error.get_or_insert_with(|| problem.to_owned());
+        }
     }
 }
 
