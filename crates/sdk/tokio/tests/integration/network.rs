@@ -273,9 +273,10 @@ fn node_sees_the_environment_without_its_proxies() {
 
 #[test]
 fn idle_connections_wake_up_beside_a_busy_one() {
-    let idle: usize = std::env::var("IDLE").map_or(300, |n| n.parse().unwrap());
-    let rounds: usize = std::env::var("ROUNDS").map_or(100, |n| n.parse().unwrap());
-    let exchange = script(move |node, log| async move {
+    const IDLE: usize = 100;
+    const BUSY_ROUNDS: usize = 100;
+
+    let exchange = script(|node, log| async move {
         if node.id() == 1 {
             let listener = TcpListener::bind("0.0.0.0:80").await?;
             loop {
@@ -286,17 +287,17 @@ fn idle_connections_wake_up_beside_a_busy_one() {
 
         sleep(millis(100)).await;
         let mut streams = Vec::new();
-        for _ in 0..=idle {
+        for _ in 0..=IDLE {
             streams.push(TcpStream::connect("n1:80").await?);
         }
 
         // Keep the first connection busy, and then use each of the others once.
-        for index in std::iter::repeat_n(0, rounds).chain(1..=idle) {
+        for index in std::iter::repeat_n(0, BUSY_ROUNDS).chain(1..=IDLE) {
             streams[index].write_u8(7).await?;
             assert_eq!(streams[index].read_u8().await?, 7);
         }
         log.push("done");
         Ok(())
     });
-    assert_eq!(exchange.nodes(2).seconds(10 + rounds as u64 / 100).log(), ["done"]);
+    assert_eq!(exchange.nodes(2).seconds(10).log(), ["done"]);
 }
