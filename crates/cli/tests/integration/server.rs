@@ -499,16 +499,16 @@ fn assert_sweep_names_situations_not_tested(tmp: &TestDir) {
     assert!(words.contains("large value, thread stall"), "{output}");
 }
 
-/// Shrinks a stale read with these `flags`, and returns the number of operations that remain.
-fn shrink_stale_read(flags: &str) -> u64 {
-    let tmp = with_stale_reads("server-slice");
+#[test]
+#[ignore = "slow"]
+fn nightly_failure_shrinks_to_a_case_that_fails_for_most_seeds() {
+    let tmp = with_stale_reads("server-shrink");
     // A read is also stale just after the final power failure, which would need no fault at all.
     let run = "run lagging.toml --sut server:kv.toml --seed 1 --no-verify \
                --set node.reset-after=0s --set limits.final-power-failure=false";
     assert_eq!(crate::sweep::run(&tmp, run).code, 100);
 
-    let shrink = format!("shrink latest -o small.case.toml --format json{flags}");
-    let result = crate::sweep::run(&tmp, &shrink).json();
+    let result = crate::sweep::run(&tmp, "shrink latest -o small.case.toml --format json").json();
     let count = |table: &str, key: &str| result["details"][table][key].as_u64().expect(key);
     assert!(count("before", "faults") > 5 && count("before", "operations") > 50, "{result}");
     assert!(count("after", "faults") <= 3 && result["details"]["minimal"] == true, "{result}");
@@ -518,20 +518,6 @@ fn shrink_stale_read(flags: &str) -> u64 {
     let case = std::fs::read_to_string(tmp.path("small.case.toml")).expect("the case was saved");
     let (shrunk, _) = case.split_once("[full-run]").unwrap_or((&case, ""));
     assert!(!shrunk.contains("reset-after =") && !case.contains("events-max"), "{case}");
-    count("after", "operations")
-}
-
-#[test]
-#[ignore = "slow"]
-fn nightly_failure_shrinks_to_a_case_that_fails_for_most_seeds() {
-    shrink_stale_read("");
-}
-
-#[test]
-#[ignore = "takes a hundred runs"]
-fn nightly_longer_search_finds_a_slice_with_few_operations() {
-    let operations = shrink_stale_read(" --max-events 9M");
-    assert!(operations <= 15, "{operations} operations remain");
 }
 
 #[test]

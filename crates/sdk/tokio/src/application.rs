@@ -67,10 +67,10 @@ pub trait Application: 'static {
     ///
     /// # Errors
     ///
-    /// An error halts the node. If it names a disk error that the node has received, or follows one
-    /// promptly, the reason is [`DiskFailed`](squall_system::HaltReason::DiskFailed) and the
-    /// simulator restarts the node, as a supervisor would. Any other error is unexpected, and fails
-    /// the run. Call [`Node::halt`] to exit for a different reason.
+    /// An error halts the node. If it names a disk error that the node has received, or is among the
+    /// contract's [`disk_error_exits`](Contract::disk_error_exits), the simulator restarts the node, as a
+    /// supervisor would. Any other error is unexpected, and fails the run. Call [`Node::halt`] to exit
+    /// for a different reason.
     fn run(config: Self::Config, node: Node) -> impl Future<Output = Result<(), BoxError>>;
 }
 
