@@ -264,7 +264,7 @@ fn limits(reader: &mut Reader, top: Table<'_>) -> Limits {
                 "S033",
                 message,
                 value.span,
-                &format!("expected a time in `limits.{time}` too"),
+                format!("expected a time in `limits.{time}` too"),
             );
         }
     }
