@@ -134,9 +134,9 @@ impl LastWords {
     }
 }
 
-/// Returns whether `line` is a runtime's report of an error. A line with a level is the server's own.
+/// Returns whether `line` reports a runtime error, as a panic does. Any other line with a level is the server's own.
 fn reports_runtime_error(line: &str) -> bool {
-    is_runtime_error(line) && Level::of(line).is_none()
+    is_runtime_error(line) && (is_panic(line) || Level::of(line).is_none())
 }
 
 pub(crate) fn has_fatal_level(line: &str) -> bool {
