@@ -28,8 +28,11 @@ const SIMULATED: [i32; 3] = [0, 7, 100];
 fn folders_with(name: &str) -> Vec<TestDir> {
     let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../traces/frozen");
     let folders = fs::read_dir(root).unwrap().map(|entry| entry.unwrap().path());
-    let copies: Vec<TestDir> =
-        folders.filter(|folder| folder.join(name).exists()).map(copy).collect();
+    let copies: Vec<TestDir> = std::collections::BTreeSet::from_iter(folders)
+        .into_iter()
+        .filter(|folder| folder.join(name).exists())
+        .map(copy)
+        .collect();
     assert!(!copies.is_empty(), "no folder has {name}");
     copies
 }
@@ -149,12 +152,22 @@ fn traces_of_a_library_are_simulated() {
     }
 }
 
-#[test]
-fn traces_of_a_subprocess_and_a_server_are_simulated() {
-    for tmp in folders_with("server.jsonl.zst").iter().filter(|_| RUNS_SERVERS) {
+fn simulate_other_programs(tmp: &TestDir) {
+    if RUNS_SERVERS {
         check_simulating(tmp, "subprocess.jsonl.zst", "--trust 'exec:sh store.sh'");
         check_simulating(tmp, "server.jsonl.zst", "--trust server:server.toml");
     }
+}
+
+#[test]
+fn traces_of_a_subprocess_and_a_server_are_simulated() {
+    simulate_other_programs(&folders_with("server.jsonl.zst")[0]);
+}
+
+#[test]
+#[ignore = "slow"]
+fn nightly_traces_of_other_programs_are_simulated_in_every_format() {
+    folders_with("server.jsonl.zst").iter().for_each(simulate_other_programs);
 }
 
 #[test]

@@ -205,7 +205,8 @@ fn case_is_verified_under_any_name() {
 }
 
 #[test]
-fn case_may_have_thousands_of_faults() {
+#[ignore = "slow"]
+fn nightly_case_may_have_thousands_of_faults() {
     let tmp = TestDir::empty("guard-large");
     let scenario = "about = 'x'\nsut = 'squall-demo'\nlimits.duration = '12s'\ncluster.clients = 1
         workload.pace.closed.think = '1s'\n[[swarm]]
