@@ -139,7 +139,10 @@ fn error_of_a_spawned_function_fails_the_run_even_if_nobody_awaits_it() {
 
 #[test]
 fn connection_to_a_missing_node_or_without_tokio_is_a_setup_error() {
-    let connect = async |address| Ok(drop(TcpStream::connect(address).await));
+    let connect = async |address| {
+        _ = TcpStream::connect(address).await;
+        Ok(())
+    };
     let error = on_echo("", async move |[_client]| connect("n9:80").await).run(0).unwrap_err();
     assert!(error.to_string().contains("connected to n9"), "{error}");
 

@@ -87,7 +87,7 @@ fn all_output_fits_80_columns() {
     );
     // Use one terminal for all commands, because closing a terminal takes two seconds.
     let named = lines.iter().map(|line| format!("echo '$' {}\n{line}\n", quoted(line)));
-    let screen = tmp.run_in_terminal(&named.collect::<String>(), "1\n\n").stdout;
+    let screen = tmp.run_in_terminal(&named.collect::<String>(), "6\n\n").stdout;
     let mut line = String::new();
     let mut wide = String::new();
     let mut run = 0;

@@ -296,7 +296,7 @@ mod linux {
         let (sender, indexes) = std::sync::mpsc::channel();
         thread::spawn(move || indexes.into_iter().for_each(take_snapshot));
         thread::spawn(move || {
-            for index in 1.. {
+            for index in 1..=u64::MAX {
                 thread::sleep(Duration::from_millis(10));
                 *APPLIED.lock().unwrap() = index;
                 match index % 5 {

@@ -160,7 +160,13 @@ fn every_earlier_format_gets_its_needs_and_keeps_them() {
         ),
         (3, "sut/assertion#error", "", r#"{ assertions = ["error"], except = ["*", "p"] }"#, true),
         (4, "sut/halt", listed, r#"{ except = ["p"] }"#, false),
-        (5, "durability/row-lost#users", listed, r#"{ except = ["p"], tables = ["users"] }"#, true),
+        (
+            5,
+            "durability/row-lost#users",
+            listed,
+            r#"{ except = ["p"], tables = ["users.*"] }"#,
+            true,
+        ),
         (6, "sut/panic", ", unsupported = [], exercised = ['key a']", r#"{ keys = ["a"] }"#, false),
     ] {
         let old = format!(

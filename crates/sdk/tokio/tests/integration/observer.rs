@@ -93,11 +93,7 @@ fn events_arrive_although_the_disk_fails() {
 #[test]
 fn failed_assertion_and_shared_id_are_violations() {
     let has = |report: &RunReport, signature: &str| {
-        report
-            .verdict
-            .violations()
-            .iter()
-            .any(|violation| violation.signature.to_string() == signature)
+        report.verdict.violations().iter().any(|violation| violation.signature == signature)
     };
 
     let assertion = r#"{"assertion":{"name":"storage-contract","message":"no"}}"#;
