@@ -39,9 +39,7 @@ impl LastWords {
             Exit::Endless(_) => HaltReason::Hung,
             Exit::OutOfMemory(_) => HaltReason::OutOfMemory,
             Exit::Unsupported(_) => HaltReason::Unsupported,
-            _ if has_faulted || has_failed && self.has(reports_runtime_error) => {
-                HaltReason::Crashed
-            }
+            _ if has_faulted || has_failed && self.has(is_runtime_error) => HaltReason::Crashed,
             _ if is_abort(exit) || has_failed && self.has(is_panic) => HaltReason::Aborted,
             Exit::Status(_) | Exit::Signal(_) => HaltReason::Exited,
         }
@@ -134,11 +132,6 @@ impl LastWords {
     }
 }
 
-/// Returns whether `line` reports a runtime error, as a panic does. Any other line with a level is the server's own.
-fn reports_runtime_error(line: &str) -> bool {
-    is_runtime_error(line) && (is_panic(line) || Level::of(line).is_none())
-}
-
 pub(crate) fn has_fatal_level(line: &str) -> bool {
     Level::of(line) == Some(Level::Fatal)
 }
@@ -199,6 +192,8 @@ mod tests {
             // A launch script has hidden the status.
             (Exit::Status(0), nil, Crashed),
             (Exit::Status(1), null, Crashed),
+            // The server has caught the error, and logged it with a level of its own.
+            (Exit::Status(1), "FATAL recovered: runtime error: invalid memory address", Crashed),
             (Exit::Status(143), null, Exited),
             (Exit::Signal(libc::SIGTERM), "", Exited),
         ] {
