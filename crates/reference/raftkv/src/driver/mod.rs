@@ -334,7 +334,8 @@ impl Driver {
             match effect {
                 Effect::RaftEvent(raft_event) => self.observe(raft_event),
                 Effect::StorageCall { .. } => {}
-                Effect::Send { to, message, report } => {
+                Effect::Send { to, mut message, report } => {
+                    self.node.attach_preceding_entry(&mut message);
                     if !self.shared.send(to, PeerFrame::Message { message, report })
                         && let Some(token) = report
                     {
@@ -570,15 +571,15 @@ impl Driver {
         }
     }
 
-    /// Halts this node if a message shows that the leader lacks an entry that this node has
-    /// committed. The data directory stays usable, because it isn't the one that has lost data.
+    /// Halts this node if a message shows that the leader lacks an entry that may have been
+    /// acknowledged. The data directory stays usable, because it isn't the one that has lost data.
     fn halt_if_contradicted(&mut self, leader: NodeId, message: &RaftMessage) {
         let Some(index) = self.node.contradicted_index(message) else { return };
         self.shared.is_contradicted.store(true, Relaxed);
 
         let detail = format!(
-            "the log of the leader, node {leader}, contradicts entry {index}, which this node has \
-             committed. This happens if a member is restored from a copy. Don't start this node \
+            "the log of the leader, node {leader}, contradicts this node's entry {index}. \
+             This happens if a member is restored from a copy. Don't start this node \
              again, because the leader would overwrite {}, which may hold the only copy of some \
              writes. To read them, see \"A member restored from a copy\" in raftkv's README",
             self.shared.settings.data_dir.display()

@@ -176,6 +176,42 @@ fn member_restored_from_an_old_copy_stays_down() {
     assert!(node.log().contains("has lost its original data"));
 }
 
+/// Node 2 forgets its vote, and elects a second leader for the same term. Their entries then have the
+/// same indexes and terms, and a third leader has no reason to send them again.
+#[test]
+fn member_stops_if_another_leader_of_the_same_term_has_replaced_its_entries() {
+    /// Runs only the nodes `ids`, writes `count` times, and returns the term of those writes.
+    fn write_with(cluster: &mut Cluster, ids: [u64; 2], count: usize) -> Option<u64> {
+        cluster.nodes.iter_mut().for_each(Node::kill);
+        ids.into_iter().for_each(|id| cluster.node_mut(id).start());
+        for _ in 0..count {
+            eventually("the write succeeds", || cluster.node(2).put("/k", "w").status == 204);
+        }
+        cluster.node(2).status("last_term")
+    }
+
+    eventually("both leaders have the same term", || {
+        let mut cluster = cluster_with_data();
+        let directory = cluster.node(2).directory.clone();
+        let copy = directory.with_extension("copy");
+        cluster.nodes.iter_mut().for_each(Node::kill);
+        assert!(Command::new("cp").arg("-a").args([&directory, &copy]).status().unwrap().success());
+
+        let forgotten_term = write_with(&mut cluster, [1, 2], 2);
+        cluster.node_mut(2).wipe();
+        fs::rename(copy, directory).unwrap();
+        if write_with(&mut cluster, [2, 3], 5) != forgotten_term {
+            return false;
+        }
+
+        write_with(&mut cluster, [2, 3], 1);
+        cluster.node_mut(1).start();
+        assert_eq!(cluster.node_mut(1).wait().code(), Some(2));
+        assert!(cluster.node(1).log().contains("may hold the only copy of some writes"));
+        true
+    });
+}
+
 #[test]
 fn interrupted_forcing_fails_and_can_be_repeated() {
     let mut cluster = cluster_with_data();

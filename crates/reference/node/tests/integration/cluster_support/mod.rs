@@ -294,7 +294,8 @@ impl TestCluster {
                 continue;
             }
             match effect {
-                Effect::Send { to, message, report } if self.hosts.contains_key(&to) => {
+                Effect::Send { to, mut message, report } if self.hosts.contains_key(&to) => {
+                    self.node(id).inspect(|node| node.attach_preceding_entry(&mut message));
                     let queue = self.links.entry((id, to)).or_default();
                     queue.push_back(Packet { message, report });
                 }
