@@ -76,29 +76,16 @@ pub struct Case {
     pub recorded: Option<CaseRecording>,
 }
 
-/// A scenario whose seeds can lead back to a case's bug. The variants are in order of cost.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum GuardKind {
-    /// The case itself.
-    Case,
-    /// The run that the case was shrunk from.
-    FullRun,
-    /// The scenario that found the bug.
-    Origin,
-}
-
-impl GuardKind {
-    /// Every kind, starting with the cheapest.
-    pub const ALL: [GuardKind; 3] = [GuardKind::Case, GuardKind::FullRun, GuardKind::Origin];
-
-    /// Returns the value of `failure-rate.of` that selects this kind.
-    #[must_use]
-    pub fn name(self) -> &'static str {
-        match self {
-            GuardKind::Case => "case",
-            GuardKind::FullRun => "full-run",
-            GuardKind::Origin => "origin",
-        }
+squall_system::named! {
+    /// A scenario whose seeds can lead back to a case's bug, as `failure-rate.of` names it. The variants
+    /// are in order of cost.
+    pub enum GuardKind {
+        /// The case itself.
+        Case = "case",
+        /// The run that the case was shrunk from.
+        FullRun = "full-run",
+        /// The scenario that found the bug.
+        Origin = "origin",
     }
 }
 

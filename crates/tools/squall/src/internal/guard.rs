@@ -33,9 +33,6 @@ const FAST_BUDGET: u64 = 8_000_000;
 /// The default budget of a test, of an unoptimized build, and of a system whose nodes are other programs.
 pub const SLOW_BUDGET: u64 = 500_000;
 
-/// The scenario that stands in for an origin that can't be found.
-pub(crate) const DEFAULT_ORIGIN: &str = "swarm";
-
 /// A function that reads the scenario of an origin.
 pub type LoadOrigin<'a> = &'a dyn Fn(&CaseOrigin) -> Result<Scenario, String>;
 
@@ -123,30 +120,36 @@ pub(crate) struct Guard {
 }
 
 impl Guard {
-    /// Returns the guard of this `kind`, if `case` contains its scenario.
-    pub(crate) fn stored(kind: GuardKind, case: &Case) -> Option<Guard> {
-        let scenario = match kind {
-            GuardKind::Case => return Some(Guard::of_case(case)),
-            GuardKind::FullRun => case.full_run.as_ref()?,
-            GuardKind::Origin => case.origin_copy.as_ref()?,
+    /// Returns the guard of this `kind`, if `case` has one. `saved` is the run of its own seed.
+    ///
+    /// # Errors
+    ///
+    /// Fails if the case only names its origin, and `load` can't read that.
+    pub(crate) fn new(
+        kind: GuardKind,
+        case: &Case,
+        saved: &PlannedRun,
+        load: LoadOrigin,
+    ) -> Result<Option<Guard>, String> {
+        let mut named = None;
+        let scenario = match (kind, &case.full_run, &case.origin_copy) {
+            (GuardKind::Case, ..) => return Ok(Some(Guard::of_case(case))),
+            (GuardKind::FullRun, None, _) => return Ok(None),
+            (GuardKind::FullRun, Some(stored), _) => stored.clone(),
+            (GuardKind::Origin, _, Some(stored)) => stored.clone(),
+            (GuardKind::Origin, _, None) => {
+                let origin = named.insert(origin_of(case, saved));
+                load_origin(origin, case, load)?
+            }
         };
-        Some(Guard::new(kind, scenario.clone(), case))
-    }
 
-    /// Reads the scenario that `origin` names.
-    pub(crate) fn load(origin: CaseOrigin, case: &Case, load: LoadOrigin) -> Result<Guard, String> {
-        let name = &origin.scenario;
-        let mut scenario = load(&origin).map_err(|error| match ScenarioFile::is_valid(name) {
-            true => error,
-            false => format!("`{name}` is invalid"),
-        })?;
-
-        // A workload that the system has gained since the case was saved is no part of its guard.
-        let mut saved = case.full_run.iter().chain([&case.scenario]);
-        if saved.all(|saved| saved.workload.external_clients == 0) {
-            scenario.workload.external_clients = 0;
-        }
-        Ok(Guard { named: Some(origin), ..Guard::new(GuardKind::Origin, scenario, case) })
+        // The case decides whether the failures that came with its bug are tolerated.
+        let mut scenario = aim(scenario, &case.scenario.expect);
+        scenario.known_failures.retain(|entry| !entry.is_seen_with_bug());
+        scenario.required_coverage.clear();
+        scenario.sut.clone_from(&case.scenario.sut);
+        scenario.injected_bug.clone_from(&case.scenario.injected_bug);
+        Ok(Some(Guard { kind, scenario, named }))
     }
 
     fn of_case(case: &Case) -> Guard {
@@ -156,17 +159,6 @@ impl Guard {
             shrink::reset_short_deadline(&mut scenario);
         }
         Guard { kind: GuardKind::Case, scenario, named: None }
-    }
-
-    fn new(kind: GuardKind, scenario: Scenario, case: &Case) -> Guard {
-        let mut scenario = aim(scenario, &case.scenario.expect);
-
-        // The case decides whether the failures that came with its bug are tolerated.
-        scenario.known_failures.retain(|entry| !entry.is_seen_with_bug());
-        scenario.required_coverage.clear();
-        scenario.sut.clone_from(&case.scenario.sut);
-        scenario.injected_bug.clone_from(&case.scenario.injected_bug);
-        Guard { kind, scenario, named: None }
     }
 
     /// Returns the name of the scenario, if that was not read from the case.
@@ -198,17 +190,13 @@ pub(crate) fn aim(mut scenario: Scenario, expect: &Expectation) -> Scenario {
     scenario
 }
 
-/// Returns the origin of a case, with overrides for the case's theme, injected bug and system. If
-/// there is no such scenario, returns an error with the default one in its place.
-pub(crate) fn find_origin(case: &Case, saved: &PlannedRun) -> Result<CaseOrigin, CaseOrigin> {
+/// Returns the origin of a case, with overrides for the case's theme, injected bug and system.
+pub(crate) fn origin_of(case: &Case, saved: &PlannedRun) -> CaseOrigin {
     let Scenario { name, theme, injected_bug, sut, .. } = &case.scenario;
     let mut origin = case.origin.clone().unwrap_or_else(|| CaseOrigin::new(name, &[]));
 
     // A server's basic test has no file, and is named after its theme.
-    let has_file = ScenarioFile::find(&origin.scenario).is_ok();
-    let is_basic_test = theme.as_ref() == Some(&origin.scenario)
-        && sut.as_ref().is_some_and(|sut| sut.starts_with("server:"));
-    if has_file {
+    if ScenarioFile::find(&origin.scenario).is_ok() {
         origin.overrides.extend(theme.clone().map(|theme| ("theme".to_owned(), theme)));
     }
 
@@ -216,11 +204,24 @@ pub(crate) fn find_origin(case: &Case, saved: &PlannedRun) -> Result<CaseOrigin,
     origin.overrides.extend(injected_bug.clone().map(|bug| ("inject-bug".to_owned(), bug)));
     let sut = sut.as_deref().unwrap_or(saved.sut.name());
     origin.overrides.push(("sut".to_owned(), sut.to_owned()));
+    origin
+}
 
-    if has_file || is_basic_test {
-        return Ok(origin);
+/// Reads the scenario that the `origin` of `case` names.
+fn load_origin(origin: &CaseOrigin, case: &Case, load: LoadOrigin) -> Result<Scenario, String> {
+    let name = &origin.scenario;
+    let mut scenario = load(origin).map_err(|error| match ScenarioFile::find(name) {
+        Ok(_) if ScenarioFile::is_valid(name) => format!("cannot run its origin: {error}"),
+        Ok(_) => format!("cannot run its origin: `{name}` is invalid"),
+        Err(_) => format!("cannot find its origin `{name}`; name the file in `origin.scenario`"),
+    })?;
+
+    // A workload that the system has gained since the case was saved is no part of its guard.
+    let mut saved = case.full_run.iter().chain([&case.scenario]);
+    if saved.all(|saved| saved.workload.external_clients == 0) {
+        scenario.workload.external_clients = 0;
     }
-    Err(CaseOrigin { scenario: DEFAULT_ORIGIN.to_owned(), ..origin })
+    Ok(scenario)
 }
 
 /// Returns the number of faults that have started, and are not known to have had no effect.
@@ -308,12 +309,8 @@ pub fn measure(
 ) -> Option<Sample> {
     const SLICES: u64 = 16;
 
-    let mut guards = Vec::from_iter(GuardKind::ALL.iter().filter_map(|k| Guard::stored(*k, case)));
-    if case.origin_copy.is_none()
-        && let Ok(origin) = find_origin(case, saved)
-    {
-        guards.extend(Guard::load(origin, case, load).ok());
-    }
+    let guards = GuardKind::ALL.map(|kind| Guard::new(kind, case, saved, load).ok().flatten());
+    let guards = Vec::from_iter(guards.into_iter().flatten());
 
     // A server's scenarios are code, which a case can't copy.
     if let Some(origin) = guards.last().filter(|guard| guard.named.is_some() && !budget.is_server) {

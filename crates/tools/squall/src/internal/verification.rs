@@ -33,6 +33,7 @@ pub use self::outcome::{Outcome, OwnBug};
 pub use self::search::FailedSeed;
 use self::search::Search;
 use crate::internal::guard::{self, Budget, LoadOrigin};
+use crate::internal::lookup::ScenarioFile;
 use crate::internal::planned_run::PlannedRun;
 
 /// The result of verifying a case.
@@ -74,10 +75,15 @@ impl CaseResult {
             return self;
         }
 
-        let search = search::search(case, run, &self.saved, budget, load);
+        let search = search::search(case, run, budget, load);
         let mut result = Self::conclude(case, run, self.saved, self.report, search);
         if result.failed.is_none() && !result.report.verdict.has_new_violation() {
-            result.origin = Some(guard::find_origin(case, run).unwrap_or_else(|default| default));
+            // If the origin is gone, suggest the default sweep. A basic test never had a file.
+            let origin = result.origin.insert(guard::origin_of(case, run));
+            let is_basic_test = case.scenario.theme.as_ref() == Some(&origin.scenario);
+            if ScenarioFile::find(&origin.scenario).is_err() && !is_basic_test {
+                origin.scenario = "swarm".to_owned();
+            }
         }
         result
     }

@@ -5,7 +5,7 @@ use std::fmt;
 
 use squall_scenario::{Case, GuardKind};
 use squall_simulator::RunReport;
-use squall_trace::{Status, Violation};
+use squall_trace::Violation;
 
 use super::finding::Blindness;
 use super::outcome::{Outcome, OwnBug};
@@ -94,10 +94,10 @@ pub(super) fn notes(
                 .to_owned(),
         ),
         Outcome::Inconclusive(_) | Outcome::BlindGuard(_) | Outcome::NoEvidence(_) => {
-            notes.clone_from(&search.origin_problems);
+            notes.extend(search.origin_problem.clone());
         }
         Outcome::Fixed | Outcome::NotReproduced | Outcome::TooFewSeeds => {
-            notes.clone_from(&search.origin_problems);
+            notes.extend(search.origin_problem.clone());
             if !search.passes.is_empty() {
                 notes.push(describe_passes(case, search));
             }
@@ -107,7 +107,8 @@ pub(super) fn notes(
                 notes.push(format!("a seed of its guard doesn't count: {reason}"));
             }
             if !case.scenario.expect.signatures.is_empty() {
-                notes.extend(describe_known_failures(report));
+                let known = report.verdict.violations().iter().filter_map(describe_known_failure);
+                notes.extend(BTreeSet::from_iter(known));
             }
         }
     }
@@ -134,16 +135,10 @@ fn describe_passes(case: &Case, search: &Search) -> String {
     format!("this bug did not occur in {seeds}; {worth}")
 }
 
-/// Names the known failures of the saved seed, because they may be other symptoms of the bug.
-fn describe_known_failures(report: &RunReport) -> BTreeSet<String> {
-    let mut remaining = BTreeSet::new();
-    for violation in report.verdict.violations() {
-        if let Status::Known(name) = &violation.status {
-            remaining
-                .insert(format!("{} remains, as the known failure `{name}`", violation.label()));
-        }
-    }
-    remaining
+/// Describes a known failure of the saved seed, because it may be another symptom of the bug.
+fn describe_known_failure(violation: &Violation) -> Option<String> {
+    let name = violation.status.known_as()?;
+    Some(format!("{} remains, as the known failure `{name}`", violation.label()))
 }
 
 /// Returns the words that follow "seed" to say which guard it belongs to, unless that is the case.
