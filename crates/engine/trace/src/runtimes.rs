@@ -35,7 +35,7 @@ const RUNTIME_ERRORS: &[&str] = &[
     "stack smashing detected",
 ];
 
-/// The phrases of the panics and exceptions that Rust, C++, Python and JavaScript raise by themselves.
+/// The phrases of the panics and exceptions that Rust, C++, Java, Python and JavaScript raise by themselves.
 const BUILT_IN_MESSAGES: &[&str] = &[
     // Rust
     UNWRAP_BANNER,
@@ -53,6 +53,8 @@ const BUILT_IN_MESSAGES: &[&str] = &[
     // C++
     "map::at",
     "_M_range_check",
+    // Java
+    "NoSuchElementException",
     // Python and JavaScript
     "AttributeError",
     "IndexError",

@@ -53,7 +53,14 @@ impl Level {
     pub fn of(line: &str) -> Option<Level> {
         if line.starts_with('{') {
             let (_, value) = JSON_KEYS.iter().find_map(|key| line.split_once(key))?;
-            return Level::named(value.split('"').nth(1)?);
+
+            // pino and Bunyan number their levels.
+            return match value.split_once(',').map(|(number, _)| number) {
+                Some("10" | "20" | "30" | "40") => Some(Level::Harmless),
+                Some("50") => Some(Level::Error),
+                Some("60") => Some(Level::Fatal),
+                _ => Level::named(value.split('"').nth(1)?),
+            };
         }
 
         let heading = &line[..line.floor_char_boundary(256)];

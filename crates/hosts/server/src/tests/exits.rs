@@ -16,6 +16,10 @@ fn exits(kind: &str) -> Vec<(&'static str, String)> {
         // Octal escapes keep the text from the shell and from the description's placeholders.
         let mut script = String::new();
         for write in lines.replace("\n+", "\r").lines() {
+            if write == "..." {
+                script += "kill -STOP $!; sleep 0.3; ";
+                continue;
+            }
             let text = write.replace('\r', "\n");
             let escaped = String::from_iter(text.bytes().map(|byte| format!("\\{byte:03o}")));
             script += &format!("printf '{escaped}\\n'; ");

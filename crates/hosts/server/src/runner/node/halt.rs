@@ -8,9 +8,9 @@ use squall_simulator::exit::{
 };
 use squall_simulator::operator::ThreadPanic;
 use squall_system::{Halt, HaltReason, Nanos};
-use squall_trace::runtimes::is_runtime_error;
+use squall_trace::runtimes::{UNWRAP_BANNER, is_runtime_error};
 use squall_trace::violation::LAST_LINE_REMARK;
-use squall_trace::{AppliedExemption, EventKind, Exemption, Signature, Wording};
+use squall_trace::{AppliedExemption, EventKind, Exemption, Signature};
 
 use super::machine::{NodeMachine, Phase};
 use crate::runner::deployment::lifecycle::Lifecycle;
@@ -30,7 +30,7 @@ pub(super) fn halt_for(machine: &mut NodeMachine, exit: Exit) -> Halt {
     }
 
     // Parking a goroutine relies on details of Go's runtime, so Squall may have broken that.
-    let words = machine.log.borrow_mut().last_words(&exit, 0, machine.kernel.now());
+    let words = last_words(machine, &exit, 0);
     if machine.kernel.has_parked_goroutine() && words.is_go_runtime_failure() {
         let detail = machine.kernel.explain(exit);
         let problem = format!("a stall at a function may have broken Go's runtime: {detail}");
@@ -138,7 +138,7 @@ fn judge_child(machine: &mut NodeMachine, child: EndedChild) {
     }
 
     // The exemption covers the panic with which the child has ended, but no other.
-    let words = machine.log.borrow_mut().last_words(&exit, started_at, machine.kernel.now());
+    let words = last_words(machine, &exit, started_at);
     machine.log.borrow_mut().thread_panics.drop_last_words(&words);
 
     // An exempt fault must not reflect on a later exit, but a later child's has yet to be judged.
@@ -160,9 +160,8 @@ pub(super) fn report_thread_panics(machine: &NodeMachine, now: Nanos) {
             Nanos::MAX
         }
         Some(exit) => {
-            let mut log = machine.log.borrow_mut();
-            let words = log.last_words(exit, 0, machine.kernel.now());
-            log.thread_panics.drop_last_words(&words);
+            let words = last_words(machine, exit, 0);
+            machine.log.borrow_mut().thread_panics.drop_last_words(&words);
             Nanos::MAX
         }
     };
@@ -215,9 +214,23 @@ pub(super) fn exempt_failed_join(machine: &mut NodeMachine, exit: &Exit) -> bool
 fn exempt(machine: &NodeMachine, exemption: Exemption, exit: &Exit, detail: &str) {
     let detail = format!("on n{}, {detail}", machine.id);
     let applied = AppliedExemption::new(exemption, [machine.id], detail);
-    let words = machine.log.borrow_mut().last_words(exit, 0, machine.kernel.now());
+    let words = last_words(machine, exit, 0);
     let excused = Signature::of_sut("halt", &summarize_exit(machine, exit, &words));
     machine.deployment.report(applied.excusing(&excused).into());
+}
+
+/// Returns the output with which a process that has existed since `started_at` has ended.
+fn last_words(machine: &NodeMachine, exit: &Exit, started_at: Nanos) -> LastWords {
+    let mut words = machine.log.borrow_mut().last_words(exit, started_at, machine.kernel.now());
+
+    // The runtime's first report is taken for the cause of the others. But a thread that rightly dies
+    // of a disk error must not excuse a bug in the thread that reacts to that.
+    while is_due_to_disk(machine, &words, exit)
+        && let Some(next) = words.reason.as_mut().and_then(|reason| reason.next.take())
+    {
+        words.reason = Some(*next);
+    }
+    words
 }
 
 /// Collects the evidence about the exit of a process that has existed since `started_at`.
@@ -229,7 +242,7 @@ fn exit_facts(
     started_at: Nanos,
 ) -> ExitFacts {
     let expected = &machine.deployment.config.description.expected_exits;
-    let words = machine.log.borrow_mut().last_words(exit, started_at, machine.kernel.now());
+    let words = last_words(machine, exit, started_at);
     let status = shell_status(exit);
     let is_ordinary_stop = machine.phase == Phase::Stopping
         && expected.stop_status == Some(status)
@@ -252,22 +265,28 @@ fn exit_facts(
 /// Returns the text by which `disk-error-exits` can list an exit, if that follows a recent disk error.
 fn declaration(machine: &NodeMachine, words: &LastWords, exit: &Exit) -> Option<String> {
     let age = machine.kernel.now() - machine.log.borrow().disk_error_at?;
-    if age > MAX_SHUTDOWN_TIME {
+    if age > MAX_SHUTDOWN_TIME || !words.may_be_listed(exit, machine.kernel.fatal_fault().is_some())
+    {
         return None;
     }
-    words.declaration(exit, machine.kernel.fatal_fault().is_some())
+
+    // Without a message of the program's own, only the place tells this exit from a bug.
+    Some(match (&words.reason, words.wording()) {
+        (Some(reason), _) if reason.message[0].contains(UNWRAP_BANNER) => reason.summary.clone(),
+        (_, Some(wording)) => wording.to_string(),
+        (_, None) => exit.to_string() + &describe_place(machine, exit, words),
+    })
 }
 
 /// Returns whether the process has had a disk error, and its reason names it or is listed as a response.
 fn is_due_to_disk(machine: &NodeMachine, words: &LastWords, exit: &Exit) -> bool {
     let listed = &machine.deployment.config.description.expected_exits.after_disk_error;
 
-    // A wording ignores numbers, but an exit without a reason is only identified by its status.
-    let is_listed = match declaration(machine, words, exit) {
-        Some(status) if status == exit.to_string() => listed.contains(&status),
-        Some(text) => listed.iter().any(|entry| Wording::from_text(&text).fits(entry)),
-        None => false,
-    };
+    // A wording ignores numbers, so a status or a place is compared as it is.
+    let is_listed = declaration(machine, words, exit).is_some_and(|text| {
+        let fits = |entry: &str| words.wording().is_some_and(|wording| wording.fits(entry));
+        listed.iter().any(|entry| *entry == text || fits(entry))
+    });
     is_listed || machine.log.borrow().disk_error_at.is_some() && words.names_disk_error()
 }
 
@@ -341,7 +360,7 @@ fn describe_place(machine: &NodeMachine, exit: &Exit, words: &LastWords) -> Stri
 
 /// Returns the event that identifies an unexpected exit, and has Squall's remarks on it.
 fn exit_event(machine: &NodeMachine, exit: &Exit) -> EventKind {
-    let words = machine.log.borrow_mut().last_words(exit, 0, machine.kernel.now());
+    let words = last_words(machine, exit, 0);
     let reason = announced(machine, exit, &words);
 
     let mut detail = machine.kernel.describe_exit(exit);

@@ -65,28 +65,26 @@ impl LastWords {
         let Some(Reason { source: Source::Runtime, message, .. }) = &self.reason else {
             return false;
         };
-        is_built_in_message(&message[0]) && !message[0].contains(UNWRAP_BANNER)
+        message.iter().any(|line| is_built_in_message(line) && !line.contains(UNWRAP_BANNER))
     }
 
     pub(crate) fn names_disk_error(&self) -> bool {
         !self.is_mistake() && self.message().iter().any(|line| DiskError::is_named_in(line))
     }
 
-    /// Returns the text by which `disk-error-exits` can list this exit, unless it must always fail.
-    ///
-    /// That is the wording of the reason from after its timestamp, or the exit status if there is none.
-    pub(crate) fn declaration(&self, exit: &Exit, has_faulted: bool) -> Option<String> {
-        let is_deliberate =
-            matches!(self.halt_reason(exit, has_faulted), HaltReason::Exited | HaltReason::Aborted);
-        if !is_deliberate || self.is_mistake() {
-            return None;
-        }
+    /// Returns whether `disk-error-exits` can list this exit.
+    pub(crate) fn may_be_listed(&self, exit: &Exit, has_faulted: bool) -> bool {
+        let reason = self.halt_reason(exit, has_faulted);
+        matches!(reason, HaltReason::Exited | HaltReason::Aborted) && !self.is_mistake()
+    }
 
+    /// Returns the wording of the reason from after its timestamp, unless that is empty.
+    pub(crate) fn wording(&self) -> Option<Wording> {
         // zap has the stack trace in the last field of its line.
         let message = self.message().join(LINE_SEPARATOR);
         let message = message.split(",\"stacktrace\":").next().unwrap_or_default();
         let wording = Wording::of(&abridge(without_timestamp(message), MAX_QUOTED_LETTERS));
-        Some(if wording.as_str().is_empty() { exit.to_string() } else { wording.to_string() })
+        (!wording.as_str().is_empty()).then_some(wording)
     }
 
     /// Returns whether an exception with a stack trace has directly preceded the exit.
@@ -136,14 +134,22 @@ pub(crate) fn has_fatal_level(line: &str) -> bool {
     Level::of(line) == Some(Level::Fatal)
 }
 
-/// Returns a line of plain text from after its time of day. The words before that, such as the role of a
-/// node, may differ between two occurrences of a message.
+/// Returns a line from after its time of day. The words before that, such as the role of a node, may differ
+/// between two occurrences of a message.
 fn without_timestamp(line: &str) -> &str {
+    let is_heading = |word: &&str| {
+        word.trim().is_empty() || word.contains(char::is_numeric) || Wording::is_date(word.trim())
+    };
+    let heading =
+        String::from_iter(line.split_inclusive(char::is_whitespace).take_while(is_heading));
+
     // In this shape, a time differs from an address with a port.
-    let is_time = |word: &&str| word.replace(|c: char| c.is_ascii_digit(), "0").contains("0:00:00");
-    let is_heading = |word: &&str| word.contains(char::is_numeric) || Wording::is_date(word);
-    let time = line.split_whitespace().take_while(is_heading).find(is_time);
-    time.and_then(|time| line.split_once(time)).map_or(line, |(_, message)| message)
+    match heading.replace(|c: char| c.is_ascii_digit(), "0").find("0:00:00") {
+        Some(time) => {
+            line[time..].trim_start_matches(|c: char| c.is_ascii_digit() || ":.,+-Z\"".contains(c))
+        }
+        None => line,
+    }
 }
 
 /// Returns an exit status as a shell would report it.

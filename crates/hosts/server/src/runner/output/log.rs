@@ -21,7 +21,7 @@ use super::flood::FloodMeter;
 use super::log_lines::{
     EXCEPTION_BANNER, EXPLANATION_WINDOW, MAX_QUOTED_LETTERS, is_panic, matches_any, test_signature,
 };
-use super::message::{Output, Reason};
+use super::message::{Output, Reason, Source};
 use super::repeats::{MAX_REPEATS, Repeats};
 use super::thread_panics::ThreadPanics;
 use crate::NOTE_PROGRAM;
@@ -429,12 +429,14 @@ impl Log {
             self.record_work(now.saturating_sub(EXPLANATION_WINDOW));
         }
 
-        let first_own = self.recent.partition_point(|(at, _)| *at < started_at);
-        let lines = self.lines_from(self.window_start(now).max(first_own));
-        LastWords {
-            lines: lines.map(str::to_owned).collect(),
-            reason: self.reason(started_at, now),
-        }
+        // A runtime may take its time to exit after its report.
+        let reason = self.reason(started_at, now);
+        let report = reason.as_ref().filter(|reason| reason.source == Source::Runtime);
+        let since =
+            now.saturating_sub(EXPLANATION_WINDOW).min(report.map_or(now, |report| report.at));
+
+        let first = self.recent.partition_point(|(at, _)| *at < since.max(started_at));
+        LastWords { lines: self.lines_from(first).map(str::to_owned).collect(), reason }
     }
 
     /// Returns the reason for the exit of a process that has existed since `started_at`.
@@ -444,12 +446,11 @@ impl Log {
         let since = shutdown.min(now.saturating_sub(EXPLANATION_WINDOW)).max(started_at);
 
         let recent = self.recent.iter().filter(|(at, _)| *at >= since);
-        let (times, lines) = recent.map(|(at, line)| (*at, line.as_str())).unzip();
         let fatal = match self.program {
             Some(_) => &[][..],
             None => &self.deployment.config.description.log.fatal,
         };
-        Output { lines, times }.reason(fatal, now)
+        Output::new(recent.map(|(at, line)| (*at, line.as_str()))).reason(fatal, now)
     }
 
     /// Returns the words that tell this failure of a test program from others. They are empty if it

@@ -225,7 +225,8 @@ fn exception_without_message(line: &str) -> Option<&str> {
 fn own_function(line: &str) -> Option<&str> {
     let javascript = line.strip_prefix("    at ").and_then(|frame| frame.split_once(" ("));
     let function = javascript.map(|(function, _)| function).or_else(|| frame_function(line))?;
-    if ["runtime.", "runtime/", "java.", "jdk."].iter().any(|prefix| function.starts_with(prefix)) {
+    let runtimes = ["runtime.", "runtime/", "sync.", "internal/", "java.", "jdk."];
+    if runtimes.iter().any(|prefix| function.starts_with(prefix)) {
         return None;
     }
     function.rsplit('/').next()

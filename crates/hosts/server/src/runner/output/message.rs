@@ -12,7 +12,7 @@ use std::ops::Range;
 use squall_system::Nanos;
 use squall_trace::runtimes::{is_runtime_error, without_thread};
 use squall_trace::severity::Level;
-use squall_trace::{LINE_SEPARATOR, abridge};
+use squall_trace::{LINE_SEPARATOR, Wording, abridge};
 
 use super::log_lines::{
     CPP_BANNER, EXCEPTION_BANNER, EXPLANATION_WINDOW, MAX_QUOTED_LETTERS, TRACEBACK,
@@ -29,13 +29,16 @@ const CAUSES: &str = "Caused by:";
 const DIRECT_CAUSE: &str = "The above exception was the direct cause";
 const INDIRECT_CAUSE: &str = "During handling of the above exception";
 
+/// The start of the line with which Node.js ends its report of an uncaught error.
+const NODE_TRAILER: &str = "Node.js v";
+
 /// The starts of the lines that a runtime adds after a message.
 const TRAILERS: [&str; 5] = [
     "note: run with `RUST_BACKTRACE",
     "stack backtrace:",
     "Stack backtrace:",
     "[signal ",
-    "Node.js v",
+    NODE_TRAILER,
 ];
 
 /// The evidence that a record is the reason for an exit, starting with the strongest.
@@ -60,6 +63,8 @@ pub(crate) struct Reason {
     pub(crate) summary: String,
     /// The application's innermost function in the stack trace.
     pub(crate) top_frame: Option<String>,
+    /// The runtime's next report, which may be a consequence of this one.
+    pub(crate) next: Option<Box<Reason>>,
 }
 
 impl Reason {
@@ -76,23 +81,45 @@ impl Reason {
 
 /// Some consecutive lines of a program's output.
 pub(crate) struct Output<'a> {
-    pub(crate) lines: Vec<&'a str>,
+    lines: Vec<&'a str>,
     /// The time at which each line was written. Each system call takes some virtual time, so lines with the
     /// same time come from one write.
-    pub(crate) times: Vec<Nanos>,
+    times: Vec<Nanos>,
 }
 
-impl Output<'_> {
+impl<'a> Output<'a> {
+    /// Collects lines with their times. Removes the frame that Python draws around a group of exceptions,
+    /// so that each of them looks like any other.
+    pub(crate) fn new(lines: impl IntoIterator<Item = (Nanos, &'a str)>) -> Self {
+        let mut output = Output { lines: Vec::new(), times: Vec::new() };
+        let mut is_in_group = false;
+        for (at, line) in lines {
+            let text = line.trim_start();
+            let heading = text.strip_prefix("+ Exception Group ");
+            is_in_group = heading.is_some() || is_in_group && text.starts_with(['|', '+']);
+
+            let line = match is_in_group {
+                false => Some(line),
+                true if is_group_member(text) => Some(text),
+                true => heading.or(text.strip_prefix("| ")).filter(|rest| !rest.is_empty()),
+            };
+            output.lines.extend(line);
+            output.times.resize(output.lines.len(), at);
+        }
+        output
+    }
+
     /// Returns the reason for an exit at the time `now`, if these last lines give one. `fatal` has the
     /// patterns in `log.fatal`.
     pub(crate) fn reason(&self, fatal: &[Pattern], now: Nanos) -> Option<Reason> {
-        let is_near = |position: usize, time| self.times[position] + EXPLANATION_WINDOW >= time;
         let level = |record: &Range<usize>| Level::of(self.lines[record.start]);
 
         // Neither a warning nor a panic from which Go's `net/http` has recovered ends a process.
         let mut records = self.records();
         records.retain(|record| {
-            level(record) != Some(Level::Harmless) && go_message(self.lines[record.start]).is_none()
+            level(record) != Some(Level::Harmless)
+                && go_message(self.lines[record.start]).is_none()
+                && !self.is_heading_of_next_line(record.start)
         });
 
         // Go answers an `abort` in C code with a dump of its goroutines and registers.
@@ -100,19 +127,13 @@ impl Output<'_> {
             records.retain(|record| record.start < dump);
         }
 
-        // The first report is the cause of any others. Programs also print the exceptions that they handle,
-        // in the same form as an uncaught one, so such an exception only counts if nothing follows it.
-        for (index, record) in records.iter().enumerate() {
-            let head = self.lines[record.start];
-            let is_report = is_banner(head)
-                || is_runtime_error(head) && level(record).is_none()
-                || index + 1 == records.len() && is_exception(&self.lines[record.clone()]);
-            if is_report && is_near(record.start, now) {
-                let repeated = records[..index].last().filter(|earlier| {
-                    is_near(earlier.start, now) && repeats(head, self.lines[earlier.start])
-                });
-                return Some(self.read(repeated.unwrap_or(record).clone(), Source::Runtime));
-            }
+        let mut first_report = None;
+        for report in self.reports(&records).into_iter().rev() {
+            let next = first_report.map(Box::new);
+            first_report = Some(Reason { next, ..self.read(report, Source::Runtime) });
+        }
+        if first_report.is_some() {
+            return first_report;
         }
 
         if let Some(start) = self.lines.iter().rposition(|line| matches_any(fatal, line)) {
@@ -122,14 +143,65 @@ impl Output<'_> {
         // Of the fatal records that were logged together, the first is the cause of the others.
         let mut fatal_records = records.iter().filter(|record| level(record) == Some(Level::Fatal));
         if let Some(last) = fatal_records.next_back() {
-            let first = fatal_records.find(|record| is_near(record.start, self.times[last.start]));
+            let first = fatal_records.find(|record| self.is_near(record, self.times[last.start]));
             return Some(self.read(first.unwrap_or(last).clone(), Source::Fatal));
         }
 
         // A shutdown takes time, but an old line without a level is more likely part of the usual log.
         let last = records.pop()?;
-        let is_relevant = is_near(last.start, now) || level(&last).is_some();
+        let is_relevant = self.is_near(&last, now) || level(&last).is_some();
         is_relevant.then(|| self.read(last, Source::LastLine))
+    }
+
+    fn is_near(&self, record: &Range<usize>, time: Nanos) -> bool {
+        self.times[record.start] + EXPLANATION_WINDOW >= time
+    }
+
+    /// Returns the runtime's reports with which the `records` end. The process may outlive them for a while,
+    /// as a JVM does while it stops its threads.
+    fn reports(&self, records: &[Range<usize>]) -> Vec<Range<usize>> {
+        let Some(last) = records.last() else { return Vec::new() };
+        let end = self.times[last.start];
+
+        // Node.js shows the statement and a line of carets, and then the error, which may have any form.
+        let is_carets = |line: &str| line.trim().bytes().all(|byte| byte == b'^');
+        if let Some(trailer) = self.lines.iter().rposition(|line| line.starts_with(NODE_TRAILER))
+            && let Some(error) = (1..trailer).find(|&index| {
+                is_carets(self.lines[index - 1]) && self.is_near(&(index..trailer), end)
+            })
+        {
+            return Vec::from_iter(std::iter::once(error..trailer));
+        }
+
+        // Programs also print the exceptions that they handle, in the same form as an uncaught one. So
+        // such an exception only counts if nothing follows it, other than the rest of its group.
+        let group =
+            records.iter().rev().take_while(|record| is_group_member(self.lines[record.start]));
+        let first_uncaught = records.len() - group.count().max(1);
+
+        let mut reports = Vec::new();
+        for (index, record) in records.iter().enumerate() {
+            let head = self.lines[record.start];
+            let is_report = is_banner(head)
+                || is_runtime_error(head) && Level::of(head).is_none()
+                || index >= first_uncaught && is_exception(&self.lines[record.clone()]);
+            if is_report && self.is_near(record, end) {
+                let repeated = records[..index].last().filter(|earlier| {
+                    self.is_near(earlier, end) && repeats(head, self.lines[earlier.start])
+                });
+                reports.push(repeated.unwrap_or(record).clone());
+            }
+        }
+        reports
+    }
+
+    /// Returns whether the line at `index` is the one with the time, which `java.util.logging` writes
+    /// above the level and the message of each record.
+    fn is_heading_of_next_line(&self, index: usize) -> bool {
+        let next = self.lines.get(index + 1).and_then(|line| line.split_once(": "));
+        next.is_some_and(|(level, _)| Level::named(level).is_some())
+            && self.times[index] == self.times[index + 1]
+            && self.lines[index].split(' ').next().is_some_and(Wording::is_date)
     }
 
     /// Returns the record that begins at `start`, which is known to be a reason.
@@ -165,11 +237,10 @@ impl Output<'_> {
         let next = self.lines.get(index + 1).copied().unwrap_or_default();
         let is_same_write = self.times[index] == self.times[index - 1];
 
-        // Some servers indent their whole log, and Python indents all of a group of exceptions.
+        // Some servers indent their whole log.
         let has_timestamp = line.trim_start().bytes().take(2).all(|byte| byte.is_ascii_digit());
         if line.starts_with([' ', '\t']) {
-            let is_record = has_timestamp && Level::of(line).is_some();
-            return !is_record && !line.starts_with("  + Exception Group Traceback");
+            return !has_timestamp || Level::of(line).is_none();
         }
 
         // Python prints an exception below its stack, and links it to the next of its chain.
@@ -178,7 +249,8 @@ impl Output<'_> {
         if line.starts_with(TRACEBACK) {
             // A warning and the exception that it has handled are logged in one write.
             let is_handled = Level::of(previous) == Some(Level::Harmless) && is_same_write;
-            return is_link(previous) || previous.starts_with(EXCEPTION_BANNER) || is_handled;
+            let is_announced = previous.starts_with(EXCEPTION_BANNER) || is_group_member(previous);
+            return is_link(previous) || is_announced || is_handled;
         }
         let is_python =
             self.lines[start..index].iter().take(2).any(|line| line.starts_with(TRACEBACK));
@@ -189,7 +261,7 @@ impl Output<'_> {
         if line.starts_with(CAUSES) || is_rust_banner(previous) || begins_stack(line, next) {
             return true;
         }
-        if is_banner(line) || has_timestamp || Level::of(line).is_some() {
+        if is_banner(line) || is_group_member(line) || has_timestamp || Level::of(line).is_some() {
             return false;
         }
 
@@ -212,8 +284,14 @@ impl Output<'_> {
             message: python.unwrap_or_else(|| message(lines)),
             summary: signature(&self.lines[record.start..], lines.len()),
             top_frame: top_frame(stack.iter().copied()).map(str::to_owned),
+            next: None,
         }
     }
+}
+
+/// Returns whether `line` is the numbered rule that Python draws above each exception of a group.
+fn is_group_member(line: &str) -> bool {
+    line.starts_with("+-") && line.ends_with(" ----------------")
 }
 
 /// Returns whether `line` begins a report that only a runtime prints.
@@ -229,14 +307,19 @@ fn is_rust_banner(line: &str) -> bool {
 /// Returns whether a `record` is an exception with its stack, or an error of Rust's `main` with its causes.
 fn is_exception(record: &[&str]) -> bool {
     record[0].starts_with(TRACEBACK)
+        || is_group_member(record[0])
         || record.get(1) == Some(&CAUSES)
         || exception_line(&record[..record.len().min(2)]).is_some()
 }
 
 /// Returns whether Go's `panic` only repeats a part of the `record` before it. zap, for example, logs a
-/// message with its error, and then panics with the message alone.
+/// message with its error, and then panics with the message alone. logrus panics with its record's address.
 fn repeats(panic: &str, record: &str) -> bool {
     let Some(text) = panic.strip_prefix("panic: ") else { return false };
+    if text.starts_with("(*logrus.Entry)") {
+        return Level::of(record) == Some(Level::Fatal);
+    }
+
     let text = text.split(" [recovered").next().unwrap_or(text);
     record.contains(text) && !record.ends_with(text) && !is_runtime_error(panic)
 }
@@ -317,8 +400,7 @@ mod tests {
     fn reason(writes: &[&str]) -> Reason {
         let timed =
             (0..).zip(writes).flat_map(|(at, text)| text.lines().map(move |line| (at, line)));
-        let (times, lines): (Vec<Nanos>, Vec<&str>) = timed.unzip();
-        Output { lines, times }.reason(&[], 100).unwrap()
+        Output::new(timed).reason(&[], 100).unwrap()
     }
 
     const FRAME: &str = "\tat kv.Log.put(Log.java:7)";

@@ -61,8 +61,8 @@ impl PanicOutput {
     /// Returns the panic alone, because the output of other threads must not exempt it, and the text with
     /// which a violation quotes it.
     pub(crate) fn last_words(&self) -> (LastWords, String) {
-        let lines = self.lines.iter().map(String::as_str).collect();
-        let reason = Output { lines, times: self.times.clone() }.record_at(0, Source::Runtime);
+        let lines = self.times.iter().copied().zip(self.lines.iter().map(String::as_str));
+        let reason = Output::new(lines).record_at(0, Source::Runtime);
 
         let mut detail = reason.quote();
         if self.is_go_handler {
