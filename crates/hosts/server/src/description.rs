@@ -41,7 +41,8 @@ pub fn description_schema() -> serde_json::Value {
 /// Returns whether a file looks like a server description, and not like a scenario.
 #[must_use]
 pub fn is_description(contents: &[u8]) -> bool {
-    toml::from_slice::<toml::Table>(contents).is_ok_and(|keys| keys.contains_key("command"))
+    contents.len() <= MAX_DESCRIPTION_BYTES
+        && toml::from_slice::<toml::Table>(contents).is_ok_and(|keys| keys.contains_key("command"))
 }
 
 /// A validated description.
