@@ -81,11 +81,13 @@ struct PartialConf {
 /// A line that is not an event.
 #[derive(Deserialize)]
 #[serde(rename_all = "lowercase", deny_unknown_fields)]
-enum Problem {
+enum Remark {
     /// A bug in the server.
     Assertion { name: String, message: String },
     /// A mistake in the way that the server reports its events.
     Error { message: String },
+    /// A line for the node's log, which a known failure can quote.
+    Log { message: String },
 }
 
 impl EventStream {
@@ -177,14 +179,25 @@ impl EventStream {
         let Ok(mut line) = serde_json::from_slice::<Value>(text) else {
             return plain.map(drop).map_err(Malformed);
         };
-        if line.get("assertion").or(line.get("error")).is_some() {
-            match Problem::deserialize(line).map_err(|error| Malformed(error.to_string()))? {
-                Problem::Assertion { name, message } => {
+        if ["assertion", "error", "log"].iter().any(|kind| line.get(kind).is_some()) {
+            match Remark::deserialize(line).map_err(|error| Malformed(error.to_string()))? {
+                Remark::Assertion { name, message } => {
                     self.host.report_failure(&name, &message);
                     return Ok(());
                 }
-                Problem::Error { message } => {
+                Remark::Error { message } => {
                     return Err(Malformed(message.replace(char::is_control, " ")));
+                }
+                Remark::Log { message } => {
+                    let node = self.source.node;
+                    let text = message.replace(char::is_control, " ").into();
+                    self.host.report(EventKind::Log {
+                        node,
+                        program: "".into(),
+                        text,
+                        unusual: false,
+                    });
+                    return Ok(());
                 }
             }
         }

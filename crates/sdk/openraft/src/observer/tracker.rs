@@ -237,7 +237,7 @@ pub(crate) trait Sink<N> {
 
 /// A node's Raft state, as inferred from openraft's storage calls. Each change goes to the sink `S`.
 pub(crate) struct Tracker<N, S> {
-    sink: S,
+    pub(crate) sink: S,
     pub(crate) id: N,
     pub(crate) ballot: Ballot<N>,
     /// The most recent vote that is known to be durable.
@@ -709,6 +709,12 @@ impl EventFile {
         if self.orders_ids && self.has_wrong_keys {
             report_mistake("change `sort_key` in the observer to match the order of the node IDs");
         }
+    }
+
+    /// Adds a line to the node's log in the trace. Unlike stderr, that also works in process.
+    pub(crate) fn log(&mut self, text: impl Display) {
+        let message = quoted(format!("squall observer: {text}"));
+        self.lines += &line("log", &format!(r#""message":{message}"#));
     }
 
     /// Stops holding events back.

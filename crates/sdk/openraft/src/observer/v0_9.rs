@@ -133,9 +133,9 @@ impl<C: RaftTypeConfig, L: RaftLogStorage<C>, M: RaftStateMachine<C>> Observer<C
             take_snapshots(Arc::make_mut(&mut self.config), entries);
         }
 
-        if let Some(file) = EventFile::open(self.group.as_deref()) {
+        if let Some(mut file) = EventFile::open(self.group.as_deref()) {
             let recovered = self.recover().await?;
-            note_missing_entries(&recovered);
+            note_missing_entries(&recovered, &mut file);
             let resumes_term = true;
             self.log.reporter = Reporter::start(self.id, recovered, resumes_term, file);
             self.machine.reporter = self.log.reporter.clone();
@@ -422,38 +422,41 @@ impl<C: RaftTypeConfig, B: RaftSnapshotBuilder<C>> RaftSnapshotBuilder<C>
 // The next four functions log the evidence for bugs in openraft 0.9, which the entries in
 // `known-failures.toml` refer to. They only run under Squall.
 
-fn note_early_purge<N: NodeId>(tracker: &Tracker<N, EventFile>, index: u64) {
+fn note_early_purge<N: NodeId>(tracker: &mut Tracker<N, EventFile>, index: u64) {
     if !tracker.has_snapshot_of(index) {
-        eprintln!(
-            "squall observer: openraft purges up to entry {index} before a snapshot covers it"
-        );
+        tracker
+            .sink
+            .log(format!("openraft purges up to entry {index} before a snapshot covers it"));
     }
 }
 
-fn note_missing_entries<N>(recovered: &Recovered<N>) {
+fn note_missing_entries<N>(recovered: &Recovered<N>, file: &mut EventFile) {
     if recovered.machine.applied.index < recovered.purged.index {
-        eprintln!("squall observer: the log was purged beyond the recovered state");
+        file.log("the log was purged beyond the recovered state");
     }
 }
 
-fn note_stale_append<N: NodeId>(tracker: &Tracker<N, EventFile>, entries: &[tracker::Entry<N>]) {
+fn note_stale_append<N: NodeId>(
+    tracker: &mut Tracker<N, EventFile>,
+    entries: &[tracker::Entry<N>],
+) {
     // A gap alone is no evidence, because a storage or a network that skips an entry causes one too.
     if entries.last().is_some_and(|last| last.position.term > tracker.ballot.term) {
-        eprintln!("squall observer: a former leader has sent entries of its successor's log");
+        tracker.sink.log("a former leader has sent entries of its successor's log");
     }
 }
 
-fn note_uncommitted_removal<N: NodeId>(tracker: &Tracker<N, EventFile>) {
+fn note_uncommitted_removal<N: NodeId>(tracker: &mut Tracker<N, EventFile>) {
     let has_vote = |config: &tracker::Config<N>| {
         config.members.voters.contains(&tracker.id) || config.members.outgoing.contains(&tracker.id)
     };
     if has_vote(&tracker.machine.config) && !has_vote(&tracker.config) {
-        eprintln!("squall observer: an election began before this node had applied its removal");
+        tracker.sink.log("an election began before this node had applied its removal");
     }
 
     // The other voters lack the entry that ends the change, and repeat this for as long as they are stuck.
     if !tracker.config.members.outgoing.is_empty() {
-        eprintln!("squall observer: an election began in a joint configuration");
+        tracker.sink.log("an election began in a joint configuration");
     }
 }
 

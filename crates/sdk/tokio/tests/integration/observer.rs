@@ -108,6 +108,19 @@ fn failed_assertion_and_shared_id_are_violations() {
 }
 
 #[test]
+fn logged_line_is_evidence_for_a_known_failure() {
+    let log = r#"{"log":{"message":"the log was purged"}}"#;
+    let assertion = r#"{"assertion":{"name":"gap","message":"no"}}"#;
+    let known = "[[failure]]\nname = 'a'\nreason = 'b'\nsignatures = ['sut/assertion#gap']\n\
+                 events = ['k:log \"was purged\"']";
+
+    for (lines, known_as) in [(&[log, assertion][..], Some("a")), (&[assertion], None)] {
+        let (report, _) = run(&reporting(lines), &format!("{ONE_NODE}\n{known}"));
+        assert_eq!(report.verdict.violations()[0].status.known_as(), known_as);
+    }
+}
+
+#[test]
 fn malformed_line_is_a_setup_error() {
     let (report, _) = run(&reporting(&["hello"]), ONE_NODE);
     assert!(report.setup_error.unwrap().contains("its Raft events can't be used"));
