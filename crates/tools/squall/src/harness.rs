@@ -3,14 +3,16 @@
 mod orphans;
 mod saved_cases;
 
+use std::collections::{BTreeMap, BTreeSet};
 use std::fs;
 use std::io::{self, Write};
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
-use squall_scenario::{Case, Evidence};
+use squall_scenario::{Case, Evidence, KnownFailure};
 use squall_simulator::RunDivergence;
 use squall_trace::account::{Account, ScenarioTotals};
+use squall_trace::quantity::format_count;
 use squall_trace::text::{escape_controls, format_log_line, shell_quote};
 use squall_trace::{Question, Tally, TestVerdict};
 
@@ -20,8 +22,11 @@ use crate::internal::recording::{self, NOTATION, Recording, TRACE_FILE};
 use crate::internal::verification::{CaseResult, Outcome};
 use crate::scenario::ScenarioSource;
 
-use crate::internal::{logging, seed};
-use crate::{Simulation, SimulationReport, Sut};
+use crate::internal::{logging, lookup, seed};
+use crate::{Error, Simulation, SimulationReport, Sut};
+
+/// The list of known failures that `squall init` creates.
+const KNOWN_FAILURES: &str = "known-failures.toml";
 
 const SEED_VARIABLE: &str = "SQUALL_SEED";
 const SEEDS_VARIABLE: &str = "SQUALL_SEEDS";
@@ -49,7 +54,8 @@ impl Simulation {
     /// trace is saved in the [artifact directory](Self::artifact_dir), with an HTML report.
     ///
     /// The exemptions that have applied, and the most important gaps in the test, are printed to stderr
-    /// as by `squall sweep`, even if the test passes.
+    /// as by `squall sweep`, even if the test passes. If the package has a `known-failures.toml`, its
+    /// entries are tolerated, and those that have matched are printed too.
     ///
     /// A new violation is also saved as a case, in a subdirectory of `tests/regressions` that is named
     /// after the test. Commit that file. The test then verifies it before it runs its own seeds, with as
@@ -94,18 +100,22 @@ impl Simulation {
         let (scenario, case) = simulation.load().map_err(|error| error.to_string())?;
         if let Some(case) = case {
             let name = format!("case `{}`", scenario.name);
-            let result = simulation.check_case(&Case { scenario, ..case }, &name, selection);
+            let result = simulation.check_case(Case { scenario, ..case }, &name, selection);
             return result.map_err(|failure| failure.message);
         }
         simulation.check_saved_cases(&scenario, selection)?;
 
+        let mut tolerant = scenario.clone();
+        tolerant.add_other_bugs(selection.known_failures.clone());
+
         let Selection { first, count, .. } = *selection;
+        let mut known = BTreeMap::new();
         let mut tally = Tally::default();
         let mut evidence = Evidence::default();
         let mut totals = ScenarioTotals::default();
         let mut has_skipped_fault = false;
         for seed in (0..count).map_while(|n| first.checked_add(n)) {
-            let report = simulation.run_scenario(&scenario, seed).checked();
+            let report = simulation.run_scenario(&tolerant, seed).checked();
             let report = report.map_err(|error| format!("invalid test setup: {error}"))?;
             evidence.merge(report.report.evidence());
 
@@ -118,9 +128,10 @@ impl Simulation {
                 );
             }
             totals.add(&report.report.totals());
+            count_known_failures(&report, &mut known);
             has_skipped_fault |= report.counters().outside > 0;
         }
-        self.report_account(totals, has_skipped_fault)?;
+        self.report_account(totals, &known, has_skipped_fault)?;
 
         // Skip the requirements when reproducing a single seed.
         if selection.is_reproduction {
@@ -146,16 +157,18 @@ impl Simulation {
     /// `name`.
     fn check_case(
         &self,
-        case: &Case,
+        mut case: Case,
         name: &str,
         selection: &Selection,
     ) -> Result<(), Box<CaseFailure>> {
+        case.scenario.add_other_bugs(selection.known_failures.clone());
+        let case = &case;
         let saved = self.run_scenario(&case.scenario, case.seed).checked();
         let saved =
             saved.map_err(|error| CaseFailure::invalid(format!("invalid test setup: {error}")))?;
 
         let has_skipped_fault = saved.counters().outside > 0;
-        self.report_account(saved.report.totals(), has_skipped_fault)
+        self.report_account(saved.report.totals(), &BTreeMap::new(), has_skipped_fault)
             .map_err(CaseFailure::invalid)?;
 
         let run = self.plan(&case.scenario, case.seed);
@@ -198,12 +211,13 @@ impl Simulation {
         Err(Box::new(CaseFailure { message: text, outcome, report: Some(report) }))
     }
 
-    /// Prints the account of the runs in `totals`.
+    /// Prints the account of the runs in `totals`, and the number of them with each `known` failure.
     ///
     /// Returns an error instead if the system has skipped a fault, and supports none of the others.
     fn report_account(
         &self,
         totals: ScenarioTotals,
+        known: &BTreeMap<String, u64>,
         has_skipped_fault: bool,
     ) -> Result<(), String> {
         let system = self.sut.name();
@@ -219,7 +233,11 @@ impl Simulation {
         }
 
         // `cargo test` hides what a passing test prints with `eprint!`, so write to the stream itself.
-        let lines = format_account(&Account::new(&[totals]));
+        let mut lines = String::new();
+        for (name, runs) in known {
+            lines += &format!("   known  {name} ({})\n", format_count(*runs, "run", "runs"));
+        }
+        lines += &format_account(&Account::new(&[totals]));
         if !lines.is_empty() {
             let text = format!("\n{system}, scenario `{scenario}`:\n{lines}");
             let _ = io::stderr().write_all(printable(&text).as_bytes());
@@ -289,6 +307,26 @@ impl CaseFailure {
     fn invalid(message: String) -> Box<Self> {
         Box::new(CaseFailure { message, outcome: None, report: None })
     }
+}
+
+/// Adds a run to the count of each known failure that it has had.
+fn count_known_failures(report: &SimulationReport, runs: &mut BTreeMap<String, u64>) {
+    let names = report.violations().iter().filter_map(|found| found.status.known_as());
+    for name in BTreeSet::from_iter(names) {
+        *runs.entry(name.to_owned()).or_default() += 1;
+    }
+}
+
+/// Reads the list of known failures in the directory of a `package`, if it has one.
+fn read_known_failures(package: Option<&Path>) -> Result<Vec<KnownFailure>, String> {
+    let list = package.unwrap_or(Path::new("")).join(KNOWN_FAILURES);
+    if !list.is_file() {
+        return Ok(Vec::new());
+    }
+
+    let bytes = lookup::read(&list).map_err(|error| error.to_string())?;
+    KnownFailure::parse_list(KNOWN_FAILURES, &bytes)
+        .map_err(|problems| Error::invalid_scenario(problems).to_string())
 }
 
 /// Returns whether a test with these runs passes.
@@ -395,6 +433,8 @@ struct Selection {
     package: Option<PathBuf>,
     /// Whether a failure may be saved among the package's sources.
     may_save: bool,
+    /// The entries in the package's list of known failures.
+    known_failures: Vec<KnownFailure>,
 }
 
 impl Selection {
@@ -445,6 +485,7 @@ impl Selection {
             max_events,
             test: test.map(str::to_owned),
             may_save: package.is_some() && variable("CI").is_none(),
+            known_failures: read_known_failures(package.as_deref())?,
             package,
         })
     }

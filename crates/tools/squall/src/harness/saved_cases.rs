@@ -6,7 +6,7 @@ use std::io::{self, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Once;
 
-use squall_scenario::{Case, CaseOrigin, Expectation, KnownFailure};
+use squall_scenario::{Case, CaseOrigin, Expectation};
 use squall_trace::Violation;
 
 use super::{MAX_EVENTS_VARIABLE, Selection, orphans, printable};
@@ -21,9 +21,6 @@ const TEST_CASES: &str = "tests/regressions";
 
 /// The directory in which `squall corpus add` saves regression tests.
 const CORPUS_CASES: &str = "traces/regressions";
-
-/// The list of known failures that `squall init` creates.
-const KNOWN_FAILURES: &str = "known-failures.toml";
 
 /// Verifies the regression tests that `squall corpus add` has saved in `traces/regressions`.
 ///
@@ -50,23 +47,12 @@ pub fn test_corpus(sut: Sut) {
 }
 
 fn check_corpus(sut: &Sut, selection: &Selection) -> Result<(), String> {
-    let list = selection.root().join(KNOWN_FAILURES);
-    let mut known_failures = Vec::new();
-    if list.is_file() {
-        let bytes = lookup::read(&list).map_err(|error| error.to_string())?;
-        known_failures = KnownFailure::parse_list(KNOWN_FAILURES, &bytes)
-            .map_err(|problems| Error::invalid_scenario(problems).to_string())?;
-    }
-
     let directory = selection.root().join(CORPUS_CASES);
-    for (path, mut case) in
-        load_cases(sut, &directory, |warning| eprintln!("{}", printable(warning)))?
+    for (path, case) in load_cases(sut, &directory, |warning| eprintln!("{}", printable(warning)))?
     {
-        case.scenario.add_other_bugs(known_failures.clone());
         let runs = selection.root().join(recording::RUNS_DIRECTORY);
         let simulation = Simulation::new(sut.clone(), path.as_path()).artifact_dir(runs);
-        let Err(failure) = simulation.check_case(&case, &selection.name_of(&path), selection)
-        else {
+        let Err(failure) = simulation.check_case(case, &selection.name_of(&path), selection) else {
             continue;
         };
         match failure.outcome {
@@ -100,7 +86,7 @@ impl Simulation {
             let name = selection.name_of(&path);
             let simulation =
                 Simulation::new(self.sut.clone(), path.as_path()).artifact_dir(&self.artifact_dir);
-            let Err(failure) = simulation.check_case(&case, &name, selection) else { continue };
+            let Err(failure) = simulation.check_case(case, &name, selection) else { continue };
             if !matches!(failure.outcome, Some(Outcome::Regressed | Outcome::OtherFailure(_))) {
                 announce(&failure.message);
                 continue;
@@ -198,6 +184,7 @@ impl Simulation {
             read.map_err(|problems| io::Error::other(Error::invalid_scenario(problems)))?;
         let mut saved = PlannedRun::new(&self.sut, &case.scenario, case.seed, &[]);
         saved.plan.scenario.add_known_failures(scenario.known_failures.clone());
+        saved.plan.scenario.add_other_bugs(selection.known_failures.clone());
         if !has_bug(&case, &saved.clone().run_to_verdict()) {
             return Err(io::Error::other("the failure doesn't repeat"));
         }

@@ -2,6 +2,7 @@ use std::ops::Range;
 
 use super::*;
 use crate::demo::{Config, Node};
+use crate::harness::KNOWN_FAILURES;
 use crate::scenario::ScenarioSource;
 
 /// A scenario in which about half of all seeds notice lost writes. Seed 0 does, and seed 4 doesn't.
@@ -103,6 +104,24 @@ fn nothing_is_saved_in_ci_or_for_a_deliberate_failure() {
     package.check(simulation(true, &known), 0..1, &[]).unwrap();
     package.check(simulation(true, &expected), 0..1, &[]).unwrap();
     assert!(!package.0.join("tests").exists());
+}
+
+#[test]
+fn list_of_the_package_is_tolerated_but_never_hides_the_bug_of_a_saved_case() {
+    let package = Package::new("list");
+    let list = package.0.join(KNOWN_FAILURES);
+    let known = "[[failure]]\nname = 'a'\nreason = 'b'\nsignatures = ['linearizable|durability/*']";
+
+    fs::write(&list, known).unwrap();
+    package.check(simulation(true, ""), 0..1, &[]).unwrap();
+
+    fs::write(&list, "").unwrap();
+    package.check(simulation(true, ""), 0..1, &[]).unwrap_err();
+    assert_eq!(package.cases().len(), 1);
+
+    fs::write(&list, known).unwrap();
+    let message = package.check(simulation(true, ""), 4..5, &[]).unwrap_err();
+    assert!(message.contains("tests/regressions/"), "{message}");
 }
 
 #[test]
