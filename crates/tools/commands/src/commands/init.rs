@@ -51,7 +51,7 @@ Other ways to start:
 const HELP: &str = "{about}
 
 Start with what you have:
-  A service on tokio                           --in-process, for an example
+  A service on tokio                           --observe or --in-process
   Any other server                             --server or --observe
   Raft code that leaves its I/O to the caller  --system or --python
 

@@ -350,12 +350,19 @@ fn next_steps(library: Library, first_step: &str, root: &Path, description: &str
     let page = format!("guide/observe-{}.md", library_name(&library));
     let path = shown_path(root, description);
     let here = change_to(root);
+    let alternative = match library {
+        Library::Openraft | Library::RaftRs => {
+            "      or  run a service on tokio in process (see guide/tokio.md)\n"
+        }
+        _ => "",
+    };
     format!(
         "    next  1. describe your server's command and requests in {path}\n             \
          (see guide/servers.md in the book)\n          \
          2. {first_step}\n             \
          (see {page})\n          \
          3. report your state as tables, and make sure that snapshots happen\n          \
-         4. {here}squall sweep --sut server:{description} --known-failures {KNOWN_FAILURES} --seeds 0\n"
+         4. {here}squall sweep --sut server:{description} --known-failures {KNOWN_FAILURES} --seeds 0\n\
+         {alternative}"
     )
 }
