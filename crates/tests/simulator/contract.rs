@@ -177,7 +177,8 @@ fn failures(seeds: std::ops::Range<u64>, fault_phase: Option<u64>) -> Vec<String
 /// full.
 #[test]
 #[expect(clippy::disallowed_methods, reason = "the seed range comes from the environment")]
-fn weaker_contracts_cause_no_false_alarms() {
+#[ignore = "slow"]
+fn nightly_weaker_contracts_cause_no_false_alarms() {
     let number = |text: &str| text.parse().expect("SEEDS contains numbers");
     let failures = match std::env::var("SEEDS") {
         Ok(seeds) => {

@@ -199,36 +199,36 @@ fn is_blind(result: &CaseResult) -> bool {
 /// The injection that stands for a fix.
 const FIX: InjectionPoint = InjectionPoint::Options(|_| {});
 
-#[test]
-fn case_is_untested_once_the_system_lacks_what_revealed_its_bug() {
+/// Checks that the case of the bug `id` no longer passes once its system has the loss `lost`.
+fn check_loss(id: &str, lost: &str) {
     const MAX_EVENTS: u64 = 100_000;
 
-    for (id, lost) in [
-        ("vote-not-persisted", "restart"),
-        ("snapshot-keeps-tail", "loss"),
-        ("no-prevote-no-checkquorum", "strict-raft"),
-        ("vote-not-persisted", "raft.vote"),
-        ("send-before-persist", "raft.persisted"),
-        ("send-before-persist", "spec"),
-    ] {
-        let bug = squall_bugs::find_by_id(id).unwrap();
-        let case = saved_case(bug, 4 * MAX_EVENTS);
-        let loss = Loss::all().find(|loss| loss.name() == lost).unwrap();
+    let bug = squall_bugs::find_by_id(id).unwrap();
+    let case = saved_case(bug, 4 * MAX_EVENTS);
+    let loss = Loss::all().find(|loss| loss.name() == lost).unwrap();
 
-        // No other check can stand in for the lost one if the bug is gone, so these seeds just pass.
-        assert_eq!(
-            verify(&case, &sut(FIX, Loss::Nothing), 8 * MAX_EVENTS).outcome,
-            Outcome::Fixed,
-            "{id}"
-        );
-        assert!(is_blind(&verify(&case, &sut(FIX, loss), MAX_EVENTS)), "{id} without {lost}");
+    // No other check can stand in for the lost one if the bug is gone, so these seeds just pass.
+    let fixed = verify(&case, &sut(FIX, Loss::Nothing), 8 * MAX_EVENTS);
+    assert_eq!(fixed.outcome, Outcome::Fixed, "{id}");
+    assert!(is_blind(&verify(&case, &sut(FIX, loss), MAX_EVENTS)), "{id} without {lost}");
 
-        let verdict = verify(&case, &sut(bug.injection, loss), MAX_EVENTS).verdict();
-        assert!(
-            matches!(verdict, TestVerdict::Fail | TestVerdict::Untested),
-            "{id} without {lost}"
-        );
-    }
+    let verdict = verify(&case, &sut(bug.injection, loss), MAX_EVENTS).verdict();
+    assert!(matches!(verdict, TestVerdict::Fail | TestVerdict::Untested), "{id} without {lost}");
+}
+
+#[test]
+fn case_is_untested_once_the_system_lacks_what_revealed_its_bug() {
+    check_loss("vote-not-persisted", "restart");
+    check_loss("send-before-persist", "raft.persisted");
+}
+
+#[test]
+#[ignore = "slow"]
+fn nightly_case_is_untested_after_each_other_kind_of_loss() {
+    check_loss("snapshot-keeps-tail", "loss");
+    check_loss("no-prevote-no-checkquorum", "strict-raft");
+    check_loss("vote-not-persisted", "raft.vote");
+    check_loss("send-before-persist", "spec");
 }
 
 #[test]

@@ -120,7 +120,7 @@ fn check_simulating(tmp: &TestDir, trace: &str, trust: &str) {
 
     // Whether these find the failure depends on the run.
     run(tmp, &format!("shrink {trace} --max-events 1 -o small.case.toml {trust}"), &SIMULATED);
-    run(tmp, &format!("corpus add {trace} --dir corpus {trust}"), &SIMULATED);
+    run(tmp, &format!("corpus add {trace} --max-events 20k --dir corpus {trust}"), &SIMULATED);
 }
 
 #[test]

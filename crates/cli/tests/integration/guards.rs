@@ -53,17 +53,25 @@ fn shrunk_coincidence_is_guarded_by_a_larger_scenario() {
     check_guard(&tmp, &path);
 }
 
+fn check_printed_command(bug: &str, scenario: &str) {
+    let tmp = TestDir::empty(&format!("guard-{bug}"));
+    let flags = format!("{scenario} --inject-bug {bug} --set limits.duration=2s");
+    let output = expect(&tmp, 100, &format!("sweep {flags} --seeds 0..3")).stdout;
+    let seed = output.split_once(" --seed ").unwrap().1.split_whitespace().next().unwrap();
+
+    let output = expect(&tmp, 100, &format!("run {flags} --seed {seed} --no-verify")).stdout;
+    check_guard(&tmp, &add(&tmp, printed_addition(&output)));
+}
+
 #[test]
 fn printed_command_turns_a_failed_run_into_a_regression_test() {
-    for (bug, scenario) in [("no-fsync", "crashes"), ("apply-before-commit", "partitions")] {
-        let tmp = TestDir::empty(&format!("guard-{bug}"));
-        let flags = format!("{scenario} --inject-bug {bug} --set limits.duration=2s");
-        let output = expect(&tmp, 100, &format!("sweep {flags} --seeds 0..3")).stdout;
-        let seed = output.split_once(" --seed ").unwrap().1.split_whitespace().next().unwrap();
+    check_printed_command("apply-before-commit", "partitions");
+}
 
-        let output = expect(&tmp, 100, &format!("run {flags} --seed {seed} --no-verify")).stdout;
-        check_guard(&tmp, &add(&tmp, printed_addition(&output)));
-    }
+#[test]
+#[ignore = "slow"]
+fn nightly_printed_command_turns_a_lost_write_into_a_regression_test() {
+    check_printed_command("no-fsync", "crashes");
 }
 
 /// Returns a scenario with the keys of [`UNRELIABLE`], half of whose seeds fail.

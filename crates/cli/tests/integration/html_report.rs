@@ -70,8 +70,9 @@ fn report_suggests_replay_if_the_scenario_name_gives_a_different_run() {
 #[test]
 fn reports_of_a_sweep_name_the_program_that_was_started() {
     let tmp = TestDir::with_scenarios("page-sweep");
-    let sweep = ["sweep", "partitions", "--inject-bug=read-local", "--seeds=0..1", "-j1", "-oout"];
-    assert_eq!(tmp.run(&sweep).code, 100);
+    let sweep = "sweep partitions --inject-bug=apply-before-commit --set=limits.duration=2s \
+                 --seeds=0..1 -j1 -oout";
+    assert_eq!(tmp.run(&Vec::from_iter(sweep.split(' '))).code, 100);
 
     let data = data_of(&tmp, "out/traces/*.html");
     assert!(data.contains("run: squall inspect ") && !data.contains("\"exe "));

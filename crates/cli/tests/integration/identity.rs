@@ -198,7 +198,8 @@ fn entry_for_one_failure_of_a_library_does_not_hide_another() {
 }
 
 #[test]
-fn new_failure_is_found_long_after_a_known_one() {
+#[ignore = "slow"]
+fn nightly_new_failure_is_found_long_after_a_known_one() {
     // Each repeat is an event, and a run ends 200,000 events after a new violation.
     let failure = |at_millis, message: &str, repeats| Failure {
         node: 1,
@@ -277,18 +278,21 @@ mod servers {
     }
 
     #[test]
-    fn entry_for_one_forbidden_line_does_not_hide_another() {
+    #[ignore = "slow"]
+    fn nightly_entry_for_one_forbidden_line_does_not_hide_another() {
         check_server(r#"echo "ERROR $m""#, false);
     }
 
     #[test]
-    fn entry_for_one_assertion_of_an_observer_does_not_hide_another() {
+    #[ignore = "slow"]
+    fn nightly_entry_for_one_assertion_of_an_observer_does_not_hide_another() {
         let report = r#"printf '{"assertion":{"name":"storage-contract","message":"%s"}}\n' "$m" >> $SQUALL_RAFT_EVENTS"#;
         check_server(report, false);
     }
 
     #[test]
-    fn entry_for_one_antithesis_assertion_does_not_hide_another() {
+    #[ignore = "slow"]
+    fn nightly_entry_for_one_antithesis_assertion_does_not_hide_another() {
         let report = r#"printf '{"antithesis_assert":{"assert_type":"always","hit":true,"must_hit":true,"condition":false,"message":"applies","details":"%s"}}\n' "$m" >> $ANTITHESIS_SDK_LOCAL_OUTPUT"#;
         check_server(report, false);
     }

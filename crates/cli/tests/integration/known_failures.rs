@@ -23,7 +23,8 @@ pub(crate) fn pasted_entries(stdout: &str) -> String {
 }
 
 #[test]
-fn printed_entry_names_every_seed_that_will_still_fail() {
+#[ignore = "slow"]
+fn nightly_printed_entry_names_every_seed_that_will_still_fail() {
     let tmp = sweep_dir("remaining");
     let sweep = "sweep crashes --inject-bug no-fsync --seeds 0..6 -v";
     let entries = pasted_entries(&run(&tmp, sweep).stdout);

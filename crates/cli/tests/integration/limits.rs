@@ -44,7 +44,8 @@ fn overlong_line_in_a_log_does_not_hide_the_results_after_it() {
 }
 
 #[test]
-fn plan_with_one_fault_too_many_is_refused() {
+#[ignore = "slow"]
+fn nightly_plan_with_one_fault_too_many_is_refused() {
     let tmp = TestDir::empty("fault-limit");
     for limit in [", limit = 100_001", ""] {
         let crashes = format!("crash = {{ on = 1, every = '1s', for = '100ms'{limit} }}");

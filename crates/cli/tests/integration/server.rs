@@ -476,7 +476,7 @@ fn with_stale_reads(name: &str) -> TestDir {
 
 #[test]
 #[ignore = "slow"]
-fn sweep_explains_failures_without_running_each_of_them_twice() {
+fn nightly_sweep_explains_failures_without_running_each_of_them_twice() {
     let tmp = with_stale_reads("server-sweep");
     let sweep = "sweep lagging.toml --sut server:kv.toml --seeds 0..3 --verify none --format json";
     let summary = crate::sweep::summary(&crate::sweep::run(&tmp, sweep));
@@ -640,7 +640,8 @@ fn violation_in_the_trial_fails_a_default_sweep_with_a_trace() {
 }
 
 #[test]
-fn setup_error_in_a_later_run_does_not_hide_earlier_violations() {
+#[ignore = "slow"]
+fn nightly_setup_error_in_a_later_run_does_not_hide_earlier_violations() {
     // The trial adds no node, so it never runs this script.
     let keys = "check.command = ['false']
         join = ['--join']
@@ -808,7 +809,8 @@ fn budget_ends_a_trial_and_replaces_the_reports() {
 }
 
 #[test]
-fn command_for_a_longer_deadline_lets_a_slow_server_pass() {
+#[ignore = "slow"]
+fn nightly_command_for_a_longer_deadline_lets_a_slow_server_pass() {
     // One server stalls before it has ever worked, which fails its trial, and one after a restart.
     for delay in ["sleep 8", "[ -e once ] && sleep 8; : > once; sync"] {
         let tmp = directory("server-longer-deadline", |text| {
@@ -876,7 +878,8 @@ fn exit_leads_to_its_explanation_and_not_to_a_line_that_would_hide_it() {
 }
 
 #[test]
-fn all_commands_agree_on_the_violations_of_replicas_that_differ() {
+#[ignore = "slow"]
+fn nightly_all_commands_agree_on_the_violations_of_replicas_that_differ() {
     let keys = "env.DEFECTS = 'replica-diverges'\nrecovery-deadline = '4s'";
     let tmp = directory("server-diverged", |text| format!("{keys}\n{text}"));
     let pause = "fault = [{ pause = { at = '1s', for = '400ms', target = 'follower' } }]";

@@ -98,7 +98,8 @@ fn rows(first: &str, others: &str) -> String {
 const STATES: &str = "raft-events = ['recovered', 'apply', 'snapshot_installed']";
 
 #[test]
-fn each_field_has_a_case_that_needs_it_to_be_compared() {
+#[ignore = "slow"]
+fn nightly_each_field_has_a_case_that_needs_it_to_be_compared() {
     let tmp = project("fields", 3, STATES, &rows(r#""role":1,"age":1"#, r#""role":2,"age":2"#));
     expect(&tmp, 100, RUN);
     let [role, age] = ["role", "age"].map(|field| {
@@ -215,7 +216,8 @@ fn known_failure_that_takes_the_place_of_a_bug_leaves_its_case_untested() {
 }
 
 #[test]
-fn further_lines_of_a_message_belong_to_its_identity() {
+#[ignore = "slow"]
+fn nightly_further_lines_of_a_message_belong_to_its_identity() {
     let panic =
         r"thread 'a' panicked at src/a.rs:7:5:\nassertion failed\n  left: WORD\n right: x\n";
     let error = r"Error: cannot open the store\n\nCaused by:\n    WORD\n";

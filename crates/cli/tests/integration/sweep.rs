@@ -293,7 +293,8 @@ fn recovery_bound_is_enforced() {
 }
 
 #[test]
-fn slow_recovery_bug_fails_sweep() {
+#[ignore = "slow"]
+fn nightly_slow_recovery_bug_fails_sweep() {
     let tmp = TestDir::with_scenarios("sweep-slowed");
     let sweep = "sweep recovery-times --seed 1 --format json --junit j.xml";
     let without_bug = run(&tmp, &format!("{sweep} --seeds 10"));

@@ -123,7 +123,8 @@ fn case_is_untested_without_the_workload_that_it_needs() {
 }
 
 #[test]
-fn case_is_untested_with_another_workload() {
+#[ignore = "slow"]
+fn nightly_case_is_untested_with_another_workload() {
     for (bug, workload, missing) in [
         ("no-margin", "unchecked", "`one-holder` (assertions)"),
         ("no-expiry", "other", "`lock` (keys)"),

@@ -173,7 +173,7 @@ fn removal_must_have_an_effect_even_if_nothing_reports_the_members() {
 
 #[test]
 #[ignore = "slow"]
-fn failure_in_a_prolonged_fault_phase_can_be_shrunk() {
+fn nightly_failure_in_a_prolonged_fault_phase_can_be_shrunk() {
     let server = load(&defects::description("").replace("POST /remove", "POST /digest")).unwrap();
     let text = server.basic_test("remove-node").unwrap();
     let deadline = [("limits.recovery-deadline".to_owned(), "2s".to_owned())];
@@ -247,7 +247,8 @@ fn request_that_never_succeeds_is_a_failure_that_quotes_the_response() {
 }
 
 #[test]
-fn refusal_of_a_large_value_fails_unless_the_limit_is_declared() {
+#[ignore = "slow"]
+fn nightly_refusal_of_a_large_value_fails_unless_the_limit_is_declared() {
     // The fixture refuses a request of more than 64 KiB.
     let with = |keys: &str| scripted("exec FIXTURE rename", &format!("single-node = true\n{keys}"));
     assert_basic_fails(&with(""), "large-values", "a bug or a limit (`max-value-bytes`)");

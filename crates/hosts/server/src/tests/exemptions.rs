@@ -726,7 +726,7 @@ fn failover_is_aimed_at_the_busiest_server_and_its_stall_is_a_failure() {
 
 #[test]
 #[ignore = "slow"]
-fn endless_loop_after_a_fault_is_a_failure_unless_something_could_end_it() {
+fn nightly_endless_loop_after_a_fault_is_a_failure_unless_something_could_end_it() {
     let crash = "[[fault]]\ncrash = { at = '50ms', for = '1ms', node = 'n1' }";
     let after_restart = |mode: &str| {
         let script =

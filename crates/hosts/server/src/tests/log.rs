@@ -109,7 +109,7 @@ fn talkative(mebibytes: usize) -> Server {
 
 #[test]
 #[ignore = "slow"]
-fn line_that_a_filter_selects_is_an_event_beyond_the_limit_on_recording() {
+fn nightly_line_that_a_filter_selects_is_an_event_beyond_the_limit_on_recording() {
     let outcome = run(&talkative(65), 1, "assert = [{ never = 'k:log mismatch t:>0s' }]", &[]);
     outcome.assert_fails("assertion/too-many");
     assert!(!outcome.log.iter().any(|line| line == "other"));

@@ -114,7 +114,8 @@ fn members_can_change() {
 }
 
 #[test]
-fn mistakes_in_the_storage_are_found() {
+#[ignore = "slow"]
+fn nightly_mistakes_in_the_storage_are_found() {
     for (option, expected) in [
         ("forget-vote", "vote-persistence/forgotten"),
         ("no-sync", "log-persistence/forgotten"),

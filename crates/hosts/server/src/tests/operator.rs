@@ -232,7 +232,8 @@ fn replicas_must_agree_on_their_digest() {
 }
 
 #[test]
-fn every_byte_of_a_digest_counts() {
+#[ignore = "slow"]
+fn nightly_every_byte_of_a_digest_counts() {
     let settings = [THREE_NODES, ("limits.recovery-deadline", "500ms")];
     // A line of several events, one that the log splits, a control character and invalid UTF-8.
     for print in [
@@ -319,7 +320,8 @@ fn known_failure_for_one_table_does_not_excuse_a_digest_without_tables() {
 }
 
 #[test]
-fn stale_reads_are_allowed_only_if_declared_and_writes_must_still_survive() {
+#[ignore = "slow"]
+fn nightly_stale_reads_are_allowed_only_if_declared_and_writes_must_still_survive() {
     // This client answers its first reads with the initial state.
     let client = r#"while read -r line; do
         id=$(echo "$line" | sed 's/.*"id":\([0-9]*\).*/\1/')

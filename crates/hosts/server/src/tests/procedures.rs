@@ -82,7 +82,8 @@ fn client_program_adds_and_promotes_a_learner() {
 }
 
 #[test]
-fn client_program_may_wait_until_the_deadline_for_a_node_that_joins_by_itself() {
+#[ignore = "slow"]
+fn nightly_client_program_may_wait_until_the_deadline_for_a_node_that_joins_by_itself() {
     let join = |lookups: u32| {
         let fixture = fixture_path();
         let text = format!(

@@ -88,7 +88,8 @@ fn has_reported(run: &Run, kind: RaftEventKind) -> bool {
 }
 
 #[test]
-fn correct_loops_raise_no_alarm() {
+#[ignore = "slow"]
+fn nightly_correct_loops_raise_no_alarm() {
     for option in ["plain", "async", "late-write", "slow-restore"] {
         let faulty = run_cluster(option, 1, FAULTS);
         assert_eq!(faulty.report.verdict, Verdict::Pass, "{option}");
@@ -193,7 +194,8 @@ fn slow_syncs_of_a_basic_test_expose_a_vote_that_is_sent_early() {
 }
 
 #[test]
-fn basic_tests_read_each_change_of_the_durable_state_back() {
+#[ignore = "slow"]
+fn nightly_basic_tests_read_each_change_of_the_durable_state_back() {
     let changes = [
         ("power-failure", &["forget-vote", "lose-last-entry"][..]),
         ("partition", &["keep-replaced"]),

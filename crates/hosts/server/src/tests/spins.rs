@@ -51,7 +51,7 @@ fn loop_in_generated_code_is_interrupted_at_its_start() {
 
 #[test]
 #[ignore = "slow"]
-fn loop_in_generated_code_that_outlasts_its_naps_is_inconclusive() {
+fn nightly_loop_in_generated_code_that_outlasts_its_naps_is_inconclusive() {
     let run = run(&fixture(&["generated", "100"]), 1, "", &[]);
     assert!(run.report.verdict.violations().is_empty());
     assert!(run.events.iter().any(|event| {

@@ -434,7 +434,7 @@ fn imported_history_shows_nemesis_labels_and_linearization_points() {
 /// Prints the load time instead of asserting on it, so that a busy machine can't fail the test.
 #[test]
 #[ignore = "needs Chromium"]
-fn long_runs_load() {
+fn nightly_long_runs_load() {
     let mut browser = Browser::start("long");
     for count in [10_000, 200_000] {
         let mut input = complete(failing());

@@ -128,7 +128,7 @@ proptest! {
 
     #[test]
     #[ignore = "slow"]
-    fn explaining_corrupt_trace_terminates(
+    fn nightly_explaining_corrupt_trace_terminates(
         damage in prop::collection::vec((any::<prop::sample::Index>(), 0..5_u8, any::<u64>()), 1..12),
     ) {
         let mut events = everything();
