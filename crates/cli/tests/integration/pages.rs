@@ -505,6 +505,7 @@ fn quoted_code_matches_the_example_applications() {
         include_str!("../../../hosts/server/examples/openraft-fixture/main.rs"),
         include_str!("../../../hosts/server/examples/raft-rs-fixture.rs"),
         include_str!("../../../third-party/ecosystem/examples/store/examples/squall.rs"),
+        include_str!("../../../third-party/ecosystem/examples/store/src/lib.rs"),
         include_str!("../../../third-party/ecosystem/examples/store/tests/simulation/main.rs"),
         include_str!("../../../third-party/ecosystem/examples/store/tests/simulation/sut.rs"),
         include_str!("../../../third-party/ecosystem/examples/store/tests/simulation/workload.rs"),
