@@ -114,9 +114,12 @@ fn logged_line_is_evidence_for_a_known_failure() {
     let known = "[[failure]]\nname = 'a'\nreason = 'b'\nsignatures = ['sut/assertion#gap']\n\
                  events = ['k:log \"was purged\"']";
 
-    for (lines, known_as) in [(&[log, assertion][..], Some("a")), (&[assertion], None)] {
-        let (report, _) = run(&reporting(lines), &format!("{ONE_NODE}\n{known}"));
-        assert_eq!(report.verdict.violations()[0].status.known_as(), known_as);
+    for (evidence, known_as) in [(log, Some("a")), (FOLLOWER, None)] {
+        let config = reporting(&[RECOVERED, FOLLOWER, evidence, assertion]);
+        let (report, _) = run(&config, &format!("{ONE_NODE}\n{known}"));
+        let violations = report.verdict.violations();
+        let gap = violations.iter().find(|found| found.signature == "sut/assertion#gap");
+        assert_eq!(gap.unwrap().status.known_as(), known_as, "{violations:?}");
     }
 }
 
