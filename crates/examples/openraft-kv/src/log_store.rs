@@ -89,7 +89,7 @@ impl LogStore {
     /// Applies a change, and calls `done` when it is durable.
     fn submit(&self, change: Change, done: Callback) -> io::Result<()> {
         self.lock().apply(change.clone());
-        self.writer.send((change, done)).map_err(|_| io::Error::other("an earlier write failed"))
+        self.writer.send((change, done)).map_err(|_| io::Error::other("the writer has panicked"))
     }
 
     /// Applies a change, and waits until it is durable.
@@ -100,27 +100,27 @@ impl LogStore {
     }
 }
 
-/// Writes the changes in order, until the store is dropped or a write fails.
+/// Writes the changes in order, until the store is dropped.
 fn write_batches(path: &Path, mut file: RecordFile, changes: &mpsc::Receiver<(Change, Callback)>) {
+    let mut result = Ok(());
     while let Ok(first) = changes.recv() {
         let (batch, callbacks): (Vec<_>, Vec<_>) =
             [first].into_iter().chain(changes.try_iter()).unzip();
 
-        // A checkpoint makes all earlier records obsolete, so it starts a new file.
-        let result = if batch.iter().any(|change| matches!(change, Change::Checkpoint(_))) {
-            RecordFile::create(path, &batch).map(|new| file = new)
-        } else {
-            file.append(&batch)
-        };
-
-        let result = result.map_err(Arc::new);
-        for done in callbacks {
-            done(result.clone().map_err(io::Error::other));
+        // After an error, the file's contents are unknown, and a later sync would prove nothing. So
+        // every later change gets the same error, which tells the operator why the node stops.
+        if result.is_ok() {
+            // A checkpoint makes all earlier records obsolete, so it starts a new file.
+            let written = if batch.iter().any(|change| matches!(change, Change::Checkpoint(_))) {
+                RecordFile::create(path, &batch).map(|new| file = new)
+            } else {
+                file.append(&batch)
+            };
+            result = written.map_err(Arc::new);
         }
 
-        // After an error, the file's contents are unknown, and a later sync would prove nothing.
-        if result.is_err() {
-            return;
+        for done in callbacks {
+            done(result.clone().map_err(io::Error::other));
         }
     }
 }
