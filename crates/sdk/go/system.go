@@ -51,8 +51,8 @@ type System struct {
 	MaxValueBytes uint32 `json:"max_value_bytes,omitempty"`
 	// StorageMethods lists the methods that nodes pass to [Node.StorageCall].
 	StorageMethods []string `json:"storage_methods,omitempty"`
-	// DiskErrorExits lists the messages with which a node halts as [Exited] for a disk error, if they don't
-	// name it. Each is only exempt within 5 s of such an error.
+	// DiskErrorExits lists the messages with which a node panics or halts as [Exited] for a disk error, if
+	// they don't name it. Each is only exempt within 5 s of such an error.
 	DiskErrorExits []string `json:"disk_error_exits,omitempty"`
 	// Events lists the kinds of event that nodes pass to [Node.Emit], as zero values. A check only runs
 	// if all the events that it needs are listed or have been seen.

@@ -36,6 +36,7 @@ mod scripted;
 mod seats;
 mod settings;
 mod shrink;
+mod subprocess_exits;
 mod swarm;
 mod tested;
 mod timers;

@@ -3,7 +3,7 @@
 /// The words before the error in a panic of Rust's `Result::unwrap`.
 pub const UNWRAP_BANNER: &str = "called `Result::unwrap()` on an `Err` value: ";
 
-/// The phrases with which Go, Java and glibc report that they had to stop a program.
+/// The phrases with which Go, Java, glibc and the kernel report that they had to stop a program.
 const RUNTIME_ERRORS: &[&str] = &[
     // Go
     "[signal SIG",
@@ -33,6 +33,11 @@ const RUNTIME_ERRORS: &[&str] = &[
     "malloc(): corrupted",
     "buffer overflow detected",
     "stack smashing detected",
+    // The exit status of a process with a hardware fault, as Rust displays it
+    " (SIGSEGV)",
+    " (SIGBUS)",
+    " (SIGFPE)",
+    " (SIGILL)",
 ];
 
 /// The phrases of the panics and exceptions that Rust, C++, Java, Python and JavaScript raise by themselves.
@@ -91,6 +96,13 @@ pub fn is_built_in_message(message: &str) -> bool {
     is_runtime_error(message)
         || BUILT_IN_MESSAGES.iter().any(|phrase| message.contains(phrase))
         || BARE_ASSERTIONS.iter().any(is_bare)
+}
+
+/// Returns whether the runtime has found a mistake of the program, such as a missing key, which is no
+/// response to a disk error. An `unwrap` of an error may be one.
+#[must_use]
+pub fn is_mistake(message: &str) -> bool {
+    is_built_in_message(message) && !message.contains(UNWRAP_BANNER)
 }
 
 /// Removes the thread's name from the first line of Java's or Rust's report, because any thread of a pool

@@ -342,6 +342,8 @@ impl JsonDescription {
             values: self.values.map_or(ValueAlphabet::Plain, |word| word.0),
             raft_events: events.map(RaftEventKind::from).collect(),
             storage_methods: leak_all(methods),
+            // The end of the process counts as a panic, and is judged as a server's exit is.
+            stops_on_disk_error: true,
             disk_error_exits: leak_all(self.disk_error_exits.take().unwrap_or_default()),
             min_voters,
             files: FilePrefixes {
@@ -503,7 +505,8 @@ mod tests {
     #[test]
     fn omitted_fields_default_to_minimal_contract() {
         let link = LinkContract { corruption: false, ..Contract::MINIMAL.link };
-        assert_eq!(describe(json!({})).unwrap().contract, Contract { link, ..Contract::MINIMAL });
+        let minimal = Contract { link, stops_on_disk_error: true, ..Contract::MINIMAL };
+        assert_eq!(describe(json!({})).unwrap().contract, minimal);
         let fields = json!({
             "links": "connections", "capabilities": ["cas"], "raft_events": ["snapshot_taken"],
         });

@@ -8,7 +8,7 @@
 
 use squall_linux::Exit;
 use squall_system::{DiskError, HaltReason};
-use squall_trace::runtimes::{UNWRAP_BANNER, is_built_in_message, is_runtime_error};
+use squall_trace::runtimes::{is_mistake, is_runtime_error};
 use squall_trace::severity::Level;
 use squall_trace::{LINE_SEPARATOR, Wording, abridge};
 
@@ -59,13 +59,12 @@ impl LastWords {
         self.reason.as_ref().map_or(&[], |reason| &reason.message)
     }
 
-    /// Returns whether the runtime has found a mistake of the program, such as a missing key, which is no
-    /// response to a disk error. An `unwrap` of an error may be one.
+    /// Returns whether the reason is the runtime's report of a [mistake](is_mistake).
     fn is_mistake(&self) -> bool {
         let Some(Reason { source: Source::Runtime, message, .. }) = &self.reason else {
             return false;
         };
-        message.iter().any(|line| is_built_in_message(line) && !line.contains(UNWRAP_BANNER))
+        message.iter().any(|line| is_mistake(line))
     }
 
     pub(crate) fn names_disk_error(&self) -> bool {
