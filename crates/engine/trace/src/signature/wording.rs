@@ -174,8 +174,11 @@ fn tokens(text: &str) -> impl Iterator<Item = &str> {
 
 fn is_variable(word: &str) -> bool {
     let extension = word.trim_end_matches('.').rsplit_once('.').map_or("", |(_, end)| end);
-    let is_build_path = (word.starts_with('/') || word.starts_with("../"))
-        && SOURCE_EXTENSIONS.contains(&extension);
+
+    // zap names a file with its directory, which is the checkout itself at the root of a module.
+    let has_checkout =
+        word.starts_with('/') || word.starts_with("../") || extension == "go" && word.contains('/');
+    let is_build_path = has_checkout && SOURCE_EXTENSIONS.contains(&extension);
     word.contains(|c: char| c.is_ascii_digit()) || Wording::is_date(word) || is_build_path
 }
 
@@ -207,6 +210,7 @@ mod tests {
             ("Tue Jan  5 10:00:01 FATAL\tbad", "Wed Feb 17 09:12:44 FATAL\tbad", true),
             ("January 5, 2027 9:00:01 AM bad", "December 31, 2026 11:59:01 PM bad", true),
             ("/home/ann/kv/log.c:7: no vote", "/build/log.c:9: no vote", true),
+            ("FATAL\tkv/main.go:7\tno vote", "FATAL\tbuild-7/main.go:9\tno vote", true),
             ("no /data/wal", "no /data/snap", false),
             ("voters [1, 2] in 3µs", "voters [1, 2, 3] in 1.5ms", true),
             ("no /data/abcd-12ef/wal", "no /data/9f00-beef/wal", true),
@@ -219,7 +223,8 @@ mod tests {
 
     #[test]
     fn stored_wording_loses_the_parts_that_are_variable() {
-        for stored in ["UTC*no vote", "no vote*has the ID", "no vote*has the ID*formerly"] {
+        let remarks = ["no vote*has the ID", "no vote*has the ID*formerly"];
+        for stored in ["UTC*no vote", "kv/main.go*no vote"].into_iter().chain(remarks) {
             assert_eq!(Wording::from_text(stored), Wording::of("no vote"));
         }
     }
