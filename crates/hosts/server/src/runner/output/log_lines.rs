@@ -378,6 +378,12 @@ mod tests {
         let java = "java.lang.NullPointerException\n\tat java.base/java.util.Objects.check(Objects.java:2)\n\
                     \tat kv.Log.append(Log.java:7)";
         assert_eq!(of(java), "nullpointerexception-in-kv-log-append");
+        let empty =
+            "java.util.NoSuchElementException: No value present\n\tat kv.Log.last(Log.java:4)";
+        assert!(of(empty).ends_with("-in-kv-log-last"));
+        let unlocked = "fatal error: sync: unlock of unlocked mutex\ngoroutine 1 [running]:\n\
+                        sync.(*Mutex).Unlock(0x1)\nmain.vote(0x1)";
+        assert!(of(unlocked).ends_with("-in-main-vote"));
         let cause = "Caused by: java.io.EOFException\n\tat kv.Log.open(Log.java:3)";
         assert_eq!(of(cause), "eofexception-in-kv-log-open");
         let error = "java.lang.StackOverflowError\n\tat kv.Tree.walk(Tree.java:9)";
