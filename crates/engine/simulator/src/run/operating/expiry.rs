@@ -31,7 +31,7 @@ impl Simulator<'_> {
         }
 
         // The clients are idle by now, but the user's programs would time out.
-        self.run_job(Step::new("await the workload"), Job::AwaitWorkload, "none is running")?;
+        self.await_programs()?;
 
         let step = Step::new("let everything expire");
         self.show(step, &Progress::UnderWay);
