@@ -21,6 +21,10 @@ const MAX_RESPONSE_BYTES: usize = 120;
 const LONG_PAUSE: &str = "all nodes were paused, so that everything expires; if the server can't \
                           survive that by design, shorten the pause (`max-pause`)";
 
+const TASK_AFTER_PAUSE: &str = "all nodes were paused, so that everything expires; if the server may \
+                                refuse a task until its next cleanup, add that response to the task's \
+                                `ok`, and if a token has expired, shorten the pause (`max-pause`)";
+
 const LOST_NODE: &str = "this test loses a node, so `check` must only ask those in `{healthy}`";
 
 /// A part of the description that a [basic test](crate::BasicTest) puts to use, and that may
@@ -119,6 +123,7 @@ impl Observations {
         let first = report.verdict.violations().first();
         let is_known = first.is_some_and(|found| found.status.known_as().is_some());
         let is_unanswered = first.is_some_and(|found| found.is(Liveness::NoAnswer));
+        let is_from_task = first.is_some_and(|found| found.is(Liveness::NoTask));
         let is_from_check =
             first.is_some_and(|found| found.signature.starts_with("sut/assertion#check"));
 
@@ -140,7 +145,9 @@ impl Observations {
                 let readings = bug_or_limit("always-replies = false");
                 Some(format!("a client was left waiting on an open connection, {readings}"))
             }
-            Hint::Pause if self.has_long_pause && !is_known => Some(LONG_PAUSE.to_owned()),
+            Hint::Pause if self.has_long_pause && !is_known => {
+                Some(if is_from_task { TASK_AFTER_PAUSE } else { LONG_PAUSE }.to_owned())
+            }
             Hint::LostNode if is_from_check => Some(LOST_NODE.to_owned()),
             _ => None,
         });

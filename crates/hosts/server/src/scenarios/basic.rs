@@ -82,6 +82,8 @@ squall_system::named! {
         Workload = "workload",
         /// Tests the code that expires locks, sessions and tokens.
         Expiry = "expiry",
+        /// Tests the expiry of work that a later task undoes.
+        ExpiryReversed = "expiry-reversed",
         /// Tests `add` and `join`.
         AddNode = "add-node",
         /// Tests `remove`.
@@ -138,6 +140,9 @@ impl BasicTest {
                 "The workload runs while the nodes take snapshots, and restart in turn."
             }
             Self::Expiry => "The tasks run, and all nodes are then paused for an hour.",
+            Self::ExpiryReversed => {
+                "The tasks run forward and back, and all nodes are then paused for an hour."
+            }
             Self::AddNode => "A fourth voter joins the idle cluster, and all nodes restart.",
             Self::RemoveNode => {
                 "A follower is removed. If possible, a newcomer then has to take over."
@@ -163,6 +168,7 @@ impl BasicTest {
                 | Self::Tasks
                 | Self::Workload
                 | Self::Expiry
+                | Self::ExpiryReversed
                 | Self::AddNode
         )
     }
@@ -361,7 +367,10 @@ impl Server {
             BasicTest::Workload => {
                 description.actions.workload.is_some().then(|| self.workload_test())
             }
-            BasicTest::Expiry => Some(self.expiry_test()),
+            BasicTest::Expiry => Some(self.expiry_test(false)),
+            BasicTest::ExpiryReversed => {
+                (description.actions.tasks.len() > 1).then(|| self.expiry_test(true))
+            }
             BasicTest::AddNode => changes_members.then(|| self.addition_test()),
             BasicTest::RemoveNode if rotates => Some(self.rotation_test(false)),
             BasicTest::RemoveNode => changes_members.then(|| self.removal_test()),

@@ -17,9 +17,9 @@ fn single_node(keys: &str) -> Server {
     scripted("exec FIXTURE rename", &format!("single-node = true\n{keys}"))
 }
 
-/// Runs the basic test, which must pass. Returns the names of the actions, and `|` for the pause.
-fn actions_of(server: &Server) -> String {
-    let text = server.basic_test("expiry").unwrap();
+/// Runs a basic `test`, which must pass. Returns the names of the actions, and `|` for the pause.
+fn actions_of(server: &Server, test: &str) -> String {
+    let text = server.basic_test(test).unwrap();
     let scenario = squall_scenario::parse_scenario("basic.toml", &text, &[]).unwrap();
     let run = simulate(server, &build_plan(&scenario, 1));
     assert_eq!(run.report.verdict, Verdict::Pass);
@@ -80,9 +80,12 @@ fn tasks_leave_their_work_behind_and_the_operator_renews_its_credentials() {
     let login = "date +%s > token";
 
     let renewing = single_node(&(shell("on-start", login) + &tasks)).try_out(None).unwrap();
-    assert_eq!(actions_of(&renewing), "on-start lock unlock lock | on-start lock unlock on-start");
+    for (test, before) in [("expiry", "lock unlock"), ("expiry-reversed", "lock unlock lock")] {
+        let expected = format!("on-start {before} | on-start lock unlock on-start");
+        assert_eq!(actions_of(&renewing, test), expected);
+    }
 
     let expiring = single_node(&(shell("init", login) + &tasks)).try_out(None).unwrap();
     assert_basic_fails(&expiring, "expiry", "the task `lock` does not succeed");
-    assert_basic_fails(&expiring, "expiry", "`max-pause`");
+    assert_basic_fails(&expiring, "expiry", "the task's `ok`, and if a token has expired");
 }

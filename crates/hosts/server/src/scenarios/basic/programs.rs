@@ -37,17 +37,19 @@ impl Server {
 
     /// Returns a test in which the tasks run, and the cluster is then paused until their work has expired.
     ///
-    /// A task often undoes an earlier one, so they run in their order and then back again. For example,
-    /// `lock`, `unlock` and `lock` leave a lock that can expire.
-    pub(super) fn expiry_test(&self) -> Test {
+    /// One task often undoes another, and only the order decides what is left to expire. For example, `delete`
+    /// and `put` leave a row, but `lock` and `unlock` leave no lock. If the test `is_reversed`, the tasks
+    /// therefore run in their order and then back again.
+    pub(super) fn expiry_test(&self, is_reversed: bool) -> Test {
         let pause = format_duration(self.description.max_pause.unwrap_or(EXPIRY_PAUSE));
         let mut keys = format!("node.expiry-pause = '{pause}'\n");
 
         // Only the leader may accept a task.
         let target = if self.description.reports_leader() { "leader" } else { "all" };
         let names = self.description.actions.tasks.keys();
+        let way_back = names.clone().rev().skip(1).filter(|_| is_reversed);
         let mut end = 0;
-        for name in names.clone().chain(names.rev().skip(1)) {
+        for name in names.chain(way_back) {
             end += 1;
             keys += &self.fault(end, "task", &format!("name = '{name}', target = '{target}'"));
             keys += "optional = true\n";
