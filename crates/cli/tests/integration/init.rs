@@ -327,6 +327,14 @@ fn go_template_has_every_file_of_the_tested_example() {
     assert!(result.code == 2 && result.stderr.contains("a local checkout"), "{result:?}");
 }
 
+#[test]
+fn go_module_is_not_named_after_a_directory_that_go_reserves() {
+    let tmp = TestDir::empty("init-go-reserved");
+    assert_eq!(tmp.run(&["init", "--in-process=hashicorp-raft", "go"]).code, 0);
+    let manifest = fs::read_to_string(tmp.path("go/go.mod")).unwrap();
+    assert!(manifest.starts_with("module hashicorp-kv\n"), "{manifest}");
+}
+
 /// A project must not depend on the machine that generated it.
 #[test]
 fn every_project_has_a_workflow_and_no_local_path() {

@@ -522,7 +522,9 @@ fn go_files(
         }
     };
 
-    let name = package_name(directory).unwrap_or_else(|| "hashicorp-kv".to_owned());
+    // Go reserves two module paths.
+    let name = package_name(directory).filter(|name| !matches!(&**name, "go" | "toolchain"));
+    let name = name.unwrap_or_else(|| "hashicorp-kv".to_owned());
     let manifest =
         include_str!("init/hashicorp/manifest.txt").replace("SDK_SOURCE", &format!("./{GO_SDK}"));
     let sources = [
