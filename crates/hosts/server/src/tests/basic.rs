@@ -35,7 +35,7 @@ fn correct_server_passes_every_test_that_applies() {
     let server = load(&defects::description("")).unwrap().try_out(None).unwrap();
     let expected = "leader-crash partition graceful-stop power-failure install-snapshot lost-node \
                     large-values one-voter five-voters tasks missed-task-add-user \
-                    missed-task-compact expiry add-node remove-node upgrade";
+                    missed-task-compact expiry expiry-reversed add-node remove-node upgrade";
     assert_eq!(server.basic_tests().join(" "), expected);
     for name in server.basic_tests() {
         assert_eq!(run_basic(&server, &name).verdict, Verdict::Pass, "{name}");

@@ -49,8 +49,8 @@ fn status_shows_the_state_of_the_latest_steps() {
         }
     });
 
-    assert_eq!(steps[0], "write new keys: done");
-    assert!(steps[2].starts_with("compare the replicas: waiting, as the digests"), "{steps:?}");
+    assert_eq!(steps[1], "write new keys: done");
+    assert!(steps[3].starts_with("compare the replicas: waiting, as the digests"), "{steps:?}");
 }
 
 #[test]
