@@ -23,7 +23,8 @@ const LONG_PAUSE: &str = "all nodes were paused, so that everything expires; if 
 
 const TASK_AFTER_PAUSE: &str = "all nodes were paused, so that everything expires; if the server may \
                                 refuse a task until its next cleanup, add that response to the task's \
-                                `ok`, and if a token has expired, shorten the pause (`max-pause`)";
+                                `ok`, and if a token has expired, shorten the pause (`max-pause`); \
+                                otherwise, either change would hide a bug";
 
 const LOST_NODE: &str = "this test loses a node, so `check` must only ask those in `{healthy}`";
 
