@@ -116,23 +116,35 @@ pub struct Operation {
 }
 
 impl Operation {
-    /// Applies the operation to a key that holds `value`, and returns the key's new value. If
-    /// `check_response` is `true`, returns `None` if the result conflicts with the recorded
-    /// response.
-    pub(crate) fn apply(
-        &self,
-        value: Option<&Value>,
-        check_response: bool,
-    ) -> Option<Option<Value>> {
+    /// Applies the operation to a key that holds `value`, and returns the key's new value. Returns
+    /// `None` if the result conflicts with the recorded response.
+    pub(crate) fn apply(&self, value: Option<&Value>) -> Option<Option<Value>> {
         let (after, result) = self.op.apply(value);
         match &self.outcome {
-            Outcome::Ok { output, .. }
-                if check_response && !self.op.results_match(&result, output) =>
-            {
-                None
-            }
+            Outcome::Ok { output, .. } if !self.op.results_match(&result, output) => None,
             _ => Some(after),
         }
+    }
+
+    /// Returns the value that a completed read returned, which is `Some(None)` for an absent key.
+    /// Returns `None` for other operations.
+    #[inline]
+    #[must_use]
+    pub fn read_value(&self) -> Option<Option<&Value>> {
+        match &self.outcome {
+            Outcome::Ok { output: Output::Value(value), .. } => Some(value.as_ref()),
+            _ => None,
+        }
+    }
+
+    /// Returns whether the operation definitely left its key unchanged.
+    #[must_use]
+    pub fn is_without_effect(&self) -> bool {
+        self.op.is_read()
+            || matches!(
+                self.outcome,
+                Outcome::Failed(_) | Outcome::Ok { output: Output::Swapped(false), .. }
+            )
     }
 }
 

@@ -77,14 +77,14 @@ fn find_lost_write(operations: &KeyOperations<'_>, reads: &Range<u64>) -> Option
         operations.iter().filter(|o| is_acknowledged_overwrite(o)).max_by_key(|o| o.invoked_seq)?;
     let (read, value) = operations
         .iter()
-        .filter_map(|o| Some((o, read_value(o)?)))
+        .filter_map(|o| Some((o, o.read_value()?)))
         .max_by_key(|(read, _)| read.invoked_seq)?;
     if read.invoked_seq < write.returned_seq || !reads.contains(&read.invoked_seq) {
         return None;
     }
 
     // If the value comes back, it was never lost. The linearizability check reports the stale read.
-    if later.iter().any(|operation| read_value(operation) == Some(written_value(&write.op))) {
+    if later.iter().any(|operation| operation.read_value() == Some(written_value(&write.op))) {
         return None;
     }
 
@@ -111,7 +111,7 @@ fn find_lost_write(operations: &KeyOperations<'_>, reads: &Range<u64>) -> Option
     // The last read has confirmed the loss, but the first one with that result has revealed it.
     let read = operations.iter().find(|earlier| {
         earlier.invoked_seq >= reads.start.max(write.returned_seq)
-            && read_value(earlier) == Some(value)
+            && earlier.read_value() == Some(value)
     })?;
 
     let message = format!(
@@ -130,13 +130,6 @@ fn is_acknowledged_overwrite(operation: &Operation) -> bool {
     let is_done = matches!(&operation.outcome,
         Outcome::Ok { output, .. } if *output != Output::Swapped(false));
     is_done && written_value(&operation.op).is_some()
-}
-
-fn read_value(operation: &Operation) -> Option<Option<&Value>> {
-    match &operation.outcome {
-        Outcome::Ok { output: Output::Value(value), .. } => Some(value.as_ref()),
-        _ => None,
-    }
 }
 
 fn written_value(op: &Op) -> Option<&Value> {

@@ -33,13 +33,9 @@ impl StaleReads {
             };
 
             let is_source = |write: &Operation| {
-                let is_ineffective = matches!(
-                    write.outcome,
-                    Outcome::Failed(_) | Outcome::Ok { output: Output::Swapped(false), .. }
-                );
                 write.op.key() == read.op.key()
                     && write.invoked_seq < read.returned_seq
-                    && !is_ineffective
+                    && !write.is_without_effect()
                     && may_produce(&write.op, value)
             };
 

@@ -27,7 +27,7 @@ use super::effects::{
     swapped_from, write_bound, written_value,
 };
 use super::explanation::{AnomalyKind, ViolationExplanation};
-use super::subhistory::Subhistory;
+use super::subhistory::{Subhistory, bisect};
 use crate::formats::lock::{is_acquire, is_release};
 use crate::{Operation, Outcome};
 
@@ -406,10 +406,14 @@ fn never_written<'a>(
             swap.map_or(ViolationExplanation::NeverWritten, ViolationExplanation::FailedWrite),
         );
     }
-    let write = first_needed(last, others, &|operations| {
-        can_be_built(bytes, initial, operations.iter().copied())
-    });
-    Some(ViolationExplanation::NotYetWritten(write))
+
+    // The write to cite is the last one of the shortest prefix that can build the value.
+    let mut others = Vec::from_iter(others);
+    others.sort_by_key(|o| o.invoked_seq);
+    let too_few = others.partition_point(|o| o.invoked_seq < last.returned_seq);
+    let is_enough = |count: usize| can_be_built(bytes, initial, others[..count].iter().copied());
+    let needed = bisect(too_few, others.len(), is_enough);
+    Some(ViolationExplanation::NotYetWritten(others[needed - 1].clone()))
 }
 
 /// Finds a failed write among `attempted` that would explain `bytes` if it had taken effect, either
@@ -482,33 +486,6 @@ fn never_deleted(
         Some(later) => ViolationExplanation::NotYetWritten((*later).clone()),
         None => ViolationExplanation::NeverWritten,
     })
-}
-
-/// Finds the shortest prefix of `operations`, in invocation order, that satisfies `can_build`, and
-/// returns its last operation.
-///
-/// `can_build` must be true for the full list, and false for the operations invoked before `last`
-/// returned.
-fn first_needed<'a>(
-    last: &Operation,
-    operations: impl Iterator<Item = &'a Operation>,
-    can_build: &dyn Fn(&[&Operation]) -> bool,
-) -> Operation {
-    let mut operations: Vec<&Operation> = operations.collect();
-    operations.sort_by_key(|o| o.invoked_seq);
-
-    let mut low = operations.partition_point(|o| o.invoked_seq < last.returned_seq);
-    let mut high = operations.len();
-    while low + 1 < high {
-        let middle = usize::midpoint(low, high);
-        if can_build(&operations[..middle]) {
-            high = middle;
-        } else {
-            low = middle;
-        }
-    }
-
-    operations[high - 1].clone()
 }
 
 /// Diagnoses a value that contains a suffix more often than it was appended.

@@ -202,10 +202,7 @@ pub(super) fn overused_suffixes<'a>(
 
 /// Returns the value that a completed read returned, or `None` for other operations.
 pub(super) fn seen_by(operation: &Operation) -> Option<Content<'_>> {
-    match &operation.outcome {
-        Outcome::Ok { output: Output::Value(value), .. } => Some(value.as_deref()),
-        _ => None,
-    }
+    operation.read_value().map(|seen| seen.map(|value| &value[..]))
 }
 
 /// Returns the value that a compare-and-swap expects, or `None` for other operations.

@@ -36,23 +36,22 @@ pub(super) fn confirms(initial: Option<&[u8]>, operations: &[&Operation]) -> boo
     let mut current = initial.map(Value::copy_from_slice);
     let mut latest_call = 0;
     for (_, _, _, operation) in order {
-        let next = match operation.apply(current.as_ref(), true) {
+        let next = match operation.apply(current.as_ref()) {
             Some(next) => next,
             None => {
                 // Look for an operation with an unknown outcome that explains the response.
-                let pos = unknown.iter().position(|between| {
-                    between.invoked_seq < operation.returned_seq
-                        && between.apply(current.as_ref(), true).is_some_and(|current| {
-                            operation.apply(current.as_ref(), true).is_some()
-                        })
+                let explanation = unknown.iter().enumerate().find_map(|(pos, between)| {
+                    if between.invoked_seq >= operation.returned_seq {
+                        return None;
+                    }
+                    let after = between.apply(current.as_ref())?;
+                    Some((pos, operation.apply(after.as_ref())?))
                 });
-                let Some(pos) = pos else { return false };
+                let Some((pos, next)) = explanation else { return false };
 
                 let between = unknown.swap_remove(pos);
                 latest_call = latest_call.max(between.invoked_seq);
-                let after =
-                    between.apply(current.as_ref(), true).expect("this step succeeded above");
-                operation.apply(after.as_ref(), true).expect("this step succeeded above")
+                next
             }
         };
 

@@ -139,7 +139,7 @@ impl ObjectSearch<'_> {
                 return SearchResult::OutOfMemory;
             }
 
-            let Some(after) = self.operations[next].apply(self.state.as_ref(), true) else {
+            let Some(after) = self.operations[next].apply(self.state.as_ref()) else {
                 continue;
             };
             if !visited.insert(linearized ^ hash(after.as_deref().unwrap_or_default()), &[]) {

@@ -257,15 +257,11 @@ fn without<'a>(part: &Subhistory<'a>, positions: &[usize]) -> Subhistory<'a> {
     // An operation that is put back may depend on other removed ones, so repeat until none does.
     loop {
         let observations = Observations::of(&operations, part.horizon);
+
+        // Keeping an operation is always safe, and the test is slow for a long value.
+        let stays = |o: &mut &Operation| !part.has_time() || observations.may_depend_on(o);
         let before = removed.len();
-        removed.retain(|operation| {
-            // Keeping an operation is always safe, and the test is slow for a long value.
-            let stays = !part.has_time() || observations.may_depend_on(operation);
-            if stays {
-                operations.push(operation);
-            }
-            !stays
-        });
+        operations.extend(removed.extract_if(.., stays));
         if removed.len() == before {
             break;
         }
@@ -277,6 +273,7 @@ fn without<'a>(part: &Subhistory<'a>, positions: &[usize]) -> Subhistory<'a> {
 
 /// A summary of what a set of operations observed, used to decide which other operations can be
 /// removed safely.
+#[derive(Default)]
 struct Observations<'a> {
     /// Each value that an operation read or compared against, mapped to the earliest invocation of
     /// such an operation.
@@ -295,13 +292,8 @@ struct Observations<'a> {
 
 impl<'a> Observations<'a> {
     fn of(operations: &[&'a Operation], horizon: u64) -> Self {
-        let mut observations = Observations {
-            values: BTreeMap::new(),
-            has_mismatch: false,
-            suffixes: BTreeSet::new(),
-            written: BTreeSet::new(),
-            overwrites: overwrites(operations, horizon),
-        };
+        let overwrites = overwrites(operations, horizon);
+        let mut observations = Observations { overwrites, ..Observations::default() };
 
         for operation in operations {
             match operation.op.value_change() {
@@ -351,7 +343,7 @@ impl<'a> Observations<'a> {
 
     /// Returns whether removing `operation` could turn a correct response into an incorrect one.
     fn may_depend_on(&self, operation: &Operation) -> bool {
-        if is_without_effect(operation) {
+        if operation.is_without_effect() {
             return false;
         }
         if self.has_mismatch {
@@ -382,15 +374,6 @@ fn overwrites(operations: &[&Operation], horizon: u64) -> Vec<(u64, u64)> {
         writes[pos].1 = writes[pos].1.max(writes[pos - 1].1);
     }
     writes
-}
-
-/// Returns whether the operation definitely left the key unchanged.
-fn is_without_effect(operation: &Operation) -> bool {
-    operation.op.is_read()
-        || matches!(
-            &operation.outcome,
-            Outcome::Failed(_) | Outcome::Ok { output: Output::Swapped(false), .. }
-        )
 }
 
 /// The information that an operation reveals about the key's value.

@@ -19,8 +19,9 @@
 
 use std::collections::BTreeSet;
 
-use squall_system::{Output, Value, ValueChange};
+use squall_system::{Value, ValueChange};
 
+use super::effects::failed;
 use super::limits::{Quota, SearchResult};
 use super::solver::decide_prefix;
 use crate::{Operation, Outcome};
@@ -135,40 +136,37 @@ pub(super) fn shortest_window<'a>(part: &Subhistory<'a>) -> Option<Subhistory<'a
         return None;
     }
 
-    let mut low = size / 2;
-    let mut high = size;
+    Some(window(bisect(size / 2, size, |size| window(size).has_violation())))
+}
+
+/// Returns the smallest size for which `is_enough` holds, given that `low` is too small and that
+/// `high` is enough.
+pub(super) fn bisect(mut low: usize, mut high: usize, is_enough: impl Fn(usize) -> bool) -> usize {
     while low + 1 < high {
         let middle = usize::midpoint(low, high);
-        if window(middle).has_violation() {
+        if is_enough(middle) {
             high = middle;
         } else {
             low = middle;
         }
     }
-    Some(window(high))
+    high
 }
 
 /// Returns the operations of a subhistory that starts partway through the history. Operations in
 /// flight at its start are given unknown outcomes if they can change the key, and are dropped
 /// otherwise.
 fn operations(part: &Subhistory<'_>) -> Vec<Operation> {
-    let (before, inside): (Vec<&Operation>, Vec<&Operation>) =
-        part.operations.iter().partition(|operation| operation.invoked_seq <= part.start);
-    let writes = before.into_iter().filter(|operation| {
-        let is_mismatch =
-            matches!(operation.outcome, Outcome::Ok { output: Output::Swapped(false), .. });
-        !operation.op.is_read() && !is_mismatch
-    });
-
-    let mut operations: Vec<Operation> = writes.cloned().collect();
-    for operation in &mut operations {
-        if !matches!(operation.outcome, Outcome::Failed(_)) {
-            operation.outcome = Outcome::Unknown("in flight".into());
-            operation.returned_seq = u64::MAX;
+    let mut operations = Vec::new();
+    for &operation in &part.operations {
+        let is_failed_write = failed(operation) && !operation.op.is_read();
+        if operation.invoked_seq > part.start || is_failed_write {
+            operations.push(operation.clone());
+        } else if !operation.is_without_effect() {
+            let outcome = Outcome::Unknown("in flight".into());
+            operations.push(Operation { outcome, returned_seq: u64::MAX, ..operation.clone() });
         }
     }
-
-    operations.extend(inside.into_iter().cloned());
     operations
 }
 
@@ -179,10 +177,7 @@ fn initial_values(operations: &[Operation]) -> Option<Vec<Option<Value>>> {
     let mut values: BTreeSet<Option<Value>> = [None].into();
     let mut longest = 0;
     for operation in operations {
-        let seen = match &operation.outcome {
-            Outcome::Ok { output: Output::Value(value), .. } => value.as_ref(),
-            _ => None,
-        };
+        let seen = operation.read_value().flatten();
         let made = match operation.op.value_change() {
             ValueChange::Append(_) => return None,
             ValueChange::Set(value) => value,
