@@ -363,11 +363,8 @@ impl DepthFirstSearch<'_> {
     ///
     /// If several operations are interchangeable, only the one that returns first is pushed.
     fn push_choices(&mut self) {
-        let start = self.choices.len();
         let mut actions: Vec<(Action, u32, Candidate)> = Vec::new();
-        let mut last = None;
-        while let Some(pos) = self.pending.after(last).filter(|&pos| pos != self.now) {
-            last = Some(pos);
+        for pos in self.pending.before(self.now) {
             let Step { action, deadline, .. } = self.step_at(pos);
             let is_useless =
                 action.is_pure() || self.must_observe && matches!(action, Action::Write(_));
@@ -397,7 +394,6 @@ impl DepthFirstSearch<'_> {
         }
 
         self.cost += actions.len() as u64;
-        self.choices.truncate(start);
         self.choices.extend(actions.into_iter().map(|(_, _, choice)| choice));
     }
 
@@ -423,16 +419,9 @@ impl DepthFirstSearch<'_> {
             Action::Write(_) => false,
         };
 
-        let mut last = None;
-        while let Some(pos) = self.pending.after(last).filter(|&pos| pos != self.now) {
-            last = Some(pos);
-            if sees(self.step_at(pos).action) {
-                return true;
-            }
-        }
-
         let mut groups = self.optional.groups.iter();
-        groups.any(|group| sees(group.action) && group.is_available(self.now))
+        self.pending.before(self.now).any(|pos| sees(self.step_at(pos).action))
+            || groups.any(|group| sees(group.action) && group.is_available(self.now))
     }
 
     /// Returns `true` if an operation with this action and an unknown outcome can no longer affect
@@ -553,8 +542,6 @@ impl OptionalOps {
 struct PendingOps {
     next: Vec<u32>,
     previous: Vec<u32>,
-    /// The number of operations in the list.
-    len: u32,
 }
 
 impl PendingOps {
@@ -565,7 +552,6 @@ impl PendingOps {
         let mut previous = vec![HEAD; nodes];
 
         let mut last = HEAD;
-        let mut len = 0;
         for (pos, endpoint) in model.endpoints.iter().enumerate() {
             if model.steps[endpoint.step as usize].deadline == u32::MAX {
                 continue;
@@ -574,22 +560,27 @@ impl PendingOps {
             next[last as usize] = node;
             previous[node as usize] = last;
             last = node;
-            len += u32::from(endpoint.returns);
         }
 
         next[last as usize] = HEAD;
         previous[HEAD as usize] = last;
-        PendingOps { next, previous, len }
+        PendingOps { next, previous }
     }
 
     fn is_empty(&self) -> bool {
-        self.len == 0
+        self.next[HEAD as usize] == HEAD
     }
 
     /// Returns the invocation or return that follows `endpoint` in the list, or the first one if
     /// `endpoint` is `None`.
     fn after(&self, endpoint: Option<u32>) -> Option<u32> {
         self.next[endpoint.map_or(HEAD, |pos| pos + 1) as usize].checked_sub(1)
+    }
+
+    /// Returns the endpoints that precede `end` in the list.
+    fn before(&self, end: u32) -> impl Iterator<Item = u32> {
+        let endpoints = std::iter::successors(self.after(None), |&pos| self.after(Some(pos)));
+        endpoints.take_while(move |&pos| pos != end)
     }
 
     /// Unlinks the operation with the given invocation and return endpoints.
@@ -600,7 +591,6 @@ impl PendingOps {
             self.next[before as usize] = after;
             self.previous[after as usize] = before;
         }
-        self.len -= 1;
     }
 
     /// Reinserts the most recently removed operation.
@@ -611,6 +601,5 @@ impl PendingOps {
             self.next[before as usize] = node;
             self.previous[after as usize] = node;
         }
-        self.len += 1;
     }
 }

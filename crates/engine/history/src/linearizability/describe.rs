@@ -77,7 +77,7 @@ impl OperationTerminology {
     }
 
     /// Describes an operation's result, for example `op c2.5 read x and got "3"`.
-    pub(super) fn describe_result(self, operation: &Operation) -> String {
+    fn describe_result(self, operation: &Operation) -> String {
         let who = format!("op {}", operation.id);
         let key = text(operation.op.key());
         let op = &operation.op;

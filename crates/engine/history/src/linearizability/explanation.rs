@@ -277,11 +277,7 @@ impl ViolationExplanation {
                 missed_append(last, append, vocabulary)
             }
             ViolationExplanation::ConflictingReads { other, .. } => {
-                format!(
-                    ", but {} at {}",
-                    vocabulary.describe_result(other),
-                    time(other.returned_at)
-                )
+                format!(", but {}", vocabulary.describe(other))
             }
             ViolationExplanation::SpuriousMismatch(None) => {
                 ", but no client had changed the key".to_owned()
@@ -380,19 +376,18 @@ fn replaced(
     kind: AnomalyKind,
     vocabulary: OperationTerminology,
 ) -> String {
-    let seen = vocabulary.describe_result(by);
-    let at = time(by.returned_at);
+    let seen = vocabulary.describe(by);
     let completed = matches!(by.outcome, Outcome::Ok { output: Output::Done, .. });
 
     match kind {
         AnomalyKind::ValueReappeared if last.op.is_read() => {
-            format!(" again, after {seen} at {at}")
+            format!(" again, after {seen}")
         }
-        AnomalyKind::ValueReappeared => format!(", after {seen} at {at}"),
-        AnomalyKind::NonMonotonicReads => format!(", although {seen} at {at}"),
+        AnomalyKind::ValueReappeared => format!(", after {seen}"),
+        AnomalyKind::NonMonotonicReads => format!(", although {seen}"),
         _ if completed || swapped_from(by).is_some() => {
-            format!(", but {} had completed at {at}", vocabulary.identify(by))
+            format!(", but {} had completed at {}", vocabulary.identify(by), time(by.returned_at))
         }
-        _ => format!(", but {seen} at {at}"),
+        _ => format!(", but {seen}"),
     }
 }

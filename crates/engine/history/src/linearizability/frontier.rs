@@ -417,6 +417,7 @@ impl FrontierSearch<'_> {
         let dependents = self.dependents();
         let bound = self.held_until(returning);
         let spare = self.slots_of_deferred_actions();
+        let pooled = OpenOperation::placeholder(POOLED_SLOT, Action::Write(UNOBSERVED));
 
         while let Some(from) = work.pop() {
             for (exhausted, slots) in exhausted.iter_mut().zip(&spare) {
@@ -429,7 +430,7 @@ impl FrontierSearch<'_> {
                 let left = group & !from.done;
                 [left & from.either, left & !from.either]
             });
-            let from_pool = (from.pool_used < self.pool).then(Self::pooled);
+            let from_pool = (from.pool_used < self.pool).then_some(pooled);
             for open in in_slots.filter_map(|slots| self.earliest(slots)).chain(from_pool) {
                 let Some(state) = self.apply(open.action, from.state) else { continue };
                 if open.slot != returning.slot
@@ -472,9 +473,8 @@ impl FrontierSearch<'_> {
     /// operation would never get a slot.
     fn dependents(&self) -> Vec<(Slots, OpenOperation)> {
         let open = self.open.iter().map(|open| (open.bit(), *open));
-        let deferred = self.deferred().map(|action| {
-            (0, OpenOperation { slot: DEFERRED_SLOT, step: u32::MAX, action, deadline: u32::MAX })
-        });
+        let actions = self.deferred.iter().map(|deferred| deferred.action);
+        let deferred = actions.map(|action| (0, OpenOperation::placeholder(DEFERRED_SLOT, action)));
         let depends = |open: &OpenOperation| !matches!(open.action, Action::Write(_));
         open.chain(deferred).filter(|(_, open)| depends(open)).collect()
     }
@@ -485,9 +485,14 @@ impl FrontierSearch<'_> {
         let mut order: Vec<OpenOperation> =
             self.open.iter().filter(|open| !open.action.is_pure()).copied().collect();
         order.sort_unstable_by_key(|open| (open.deadline, open.slot));
+        self.group_by_action(order.into_iter())
+    }
 
+    /// Returns the slots of the `operations` that have each canonical action, in order of first
+    /// appearance.
+    fn group_by_action(&self, operations: impl Iterator<Item = OpenOperation>) -> Vec<Slots> {
         let mut groups: Vec<(Action, Slots)> = Vec::new();
-        for open in order {
+        for open in operations {
             let action = self.canonical_action(open);
             match groups.iter_mut().find(|(same, _)| *same == action) {
                 Some((_, slots)) => *slots |= open.bit(),
@@ -728,18 +733,12 @@ impl FrontierSearch<'_> {
     /// unknown outcomes and the same action, only the number used matters, so each state is
     /// rewritten to use the lowest slots.
     fn break_symmetry(&mut self) {
-        let mut groups: Vec<(Action, Slots)> = Vec::new();
-        for open in self.open.iter().filter(|open| open.is_optional()) {
-            let action = self.canonical_action(*open);
-            match groups.iter_mut().find(|(same, _)| *same == action) {
-                Some((_, slots)) => *slots |= open.bit(),
-                None => groups.push((action, open.bit())),
-            }
-        }
-        groups.retain(|(_, slots)| slots.count_ones() > 1);
+        let optional = self.open.iter().copied().filter(|open| open.is_optional());
+        let mut groups = self.group_by_action(optional);
+        groups.retain(|slots| slots.count_ones() > 1);
 
         for search_state in self.frontier.list_mut() {
-            for &(_, slots) in &groups {
+            for &slots in &groups {
                 let lowest = lowest(slots, (search_state.done & slots).count_ones());
                 search_state.done = search_state.done & !slots | lowest;
                 search_state.either = search_state.either & !slots | slots & !lowest;
@@ -795,17 +794,6 @@ impl FrontierSearch<'_> {
             }
         }
         (droppable, pooled)
-    }
-
-    /// Returns a placeholder operation that stands for any write in the pool of interchangeable
-    /// writes.
-    fn pooled() -> OpenOperation {
-        OpenOperation {
-            slot: POOLED_SLOT,
-            step: u32::MAX,
-            action: Action::Write(UNOBSERVED),
-            deadline: u32::MAX,
-        }
     }
 
     /// Defers a newly invoked operation with an unknown outcome if enough equivalent operations
@@ -864,11 +852,6 @@ impl FrontierSearch<'_> {
 
         self.deferred.retain(|deferred| !deferred.steps.is_empty());
         true
-    }
-
-    /// Returns the actions of the deferred operations.
-    fn deferred(&self) -> impl Iterator<Item = Action> {
-        self.deferred.iter().map(|deferred| deferred.action)
     }
 
     /// Drops deferred operations whose result is no longer needed, or moves them to the pool of
@@ -962,6 +945,11 @@ struct OpenOperation {
 }
 
 impl OpenOperation {
+    /// Returns a placeholder for any of the pooled or deferred operations with this action.
+    fn placeholder(slot: u32, action: Action) -> Self {
+        OpenOperation { slot, step: u32::MAX, action, deadline: u32::MAX }
+    }
+
     /// Returns the set that contains only this operation's slot.
     fn bit(self) -> Slots {
         1 << self.slot

@@ -209,10 +209,7 @@ fn check_keys<'a>(
     for (number, operations) in by_key(history, decisions.as_deref()) {
         // Objects have their own search. A plain value only needs a search if neither the zone
         // test nor the order of the log decides it.
-        let decision = match &decisions {
-            Some(decisions) => decisions[number],
-            None => KeyDecision::Undecided,
-        };
+        let decision = decisions.as_ref().map_or(KeyDecision::Undecided, |all| all[number]);
         let mut longest = None;
         let result = match decision {
             _ if objects::is_object(&operations) => {
@@ -234,25 +231,21 @@ fn check_keys<'a>(
 
         // Note the result. Running out of quota or time doesn't end the loop, because a later key
         // may have a violation that needs no search.
-        match result {
-            SearchResult::Yes => {}
+        let why = match result {
+            SearchResult::Yes => continue,
             SearchResult::No => {
                 failed_keys.push(FailedKey { operations, longest });
+                continue;
             }
             SearchResult::OutOfStates => {
-                let spent = limits.search_states_max;
-                let why = format!("gave up after exploring {spent} states");
-                undecided.push(undecided_reason(&operations, &why));
+                format!("gave up after exploring {} states", limits.search_states_max)
             }
-            SearchResult::Cancelled => {
-                undecided.push(undecided_reason(&operations, "reached its time limit"));
-            }
+            SearchResult::Cancelled => "reached its time limit".to_owned(),
             SearchResult::OutOfMemory | SearchResult::OutOfSlots => {
-                let mib = limits.bytes_max >> 20;
-                let why = format!("reached its memory limit of {mib} MiB");
-                undecided.push(undecided_reason(&operations, &why));
+                format!("reached its memory limit of {} MiB", limits.bytes_max >> 20)
             }
-        }
+        };
+        undecided.push(undecided_reason(&operations, &why));
     }
 
     // The first undecided key is the one to look at, as it may have left nothing for the others.

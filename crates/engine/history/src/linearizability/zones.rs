@@ -95,17 +95,9 @@ struct ValueGroup {
     shared: bool,
 }
 
-/// A compare-and-swap that returned false. `group` identifies the value that it expected.
+/// An operation that concerns a group's value, but is not one of the group's members.
 #[derive(Clone, Copy, Debug)]
-struct FailedCas {
-    group: u32,
-    call: u64,
-    returned: u64,
-}
-
-/// A second or later write of the same value.
-#[derive(Clone, Copy, Debug)]
-struct ExtraWrite {
+struct RelatedOperation {
     group: u32,
     call: u64,
     returned: u64,
@@ -116,8 +108,10 @@ struct ExtraWrite {
 #[derive(Debug, Default)]
 pub(super) struct ValueGroups {
     list: Vec<ValueGroup>,
-    extra_writes: Vec<ExtraWrite>,
-    mismatches: Vec<FailedCas>,
+    /// The second and later writes of each value.
+    extra_writes: Vec<RelatedOperation>,
+    /// The compare-and-swaps that returned false, each with the group of the value that it expected.
+    mismatches: Vec<RelatedOperation>,
     /// For each key, whether it has operations to which the zone test doesn't apply.
     undecided: Vec<bool>,
 }
@@ -181,12 +175,12 @@ impl ValueGroups {
         if from != NONE || group.from != NONE {
             self.undecided[group.key as usize] = true;
         }
-        self.extra_writes.push(ExtraWrite { group: pos, call, returned });
+        self.extra_writes.push(RelatedOperation { group: pos, call, returned });
     }
 
     /// Records a compare-and-swap that didn't find the group's value.
     fn mismatch(&mut self, group: u32, call: u64, returned: u64) {
-        self.mismatches.push(FailedCas { group, call, returned });
+        self.mismatches.push(RelatedOperation { group, call, returned });
     }
 
     /// Runs the zone test and returns one decision per key. As a side effect, assigns each value
@@ -407,26 +401,13 @@ impl ValueGroups {
 
     /// Records the group's value as the initial one, by giving it a write at time 0.
     fn set_initial(&mut self, group: u32) {
-        let pos = group;
-        let group = &mut self.list[pos as usize];
-        let previous = *group;
-        group.call = 0;
-        group.returned = 0;
-        group.from = NONE;
-        if previous.call == NEVER {
-            return;
-        }
+        let previous = self.list[group as usize];
+        self.list[group as usize] = ValueGroup { call: 0, returned: 0, from: NONE, ..previous };
 
-        // The value already had a writer, which now becomes an extra write.
-        group.shared = true;
-        if previous.from != NONE {
-            self.undecided[group.key as usize] = true;
+        // If the value already had a writer, that now becomes an extra write.
+        if previous.call != NEVER {
+            self.write(group, previous.from, previous.call, previous.returned);
         }
-        self.extra_writes.push(ExtraWrite {
-            group: pos,
-            call: previous.call,
-            returned: previous.returned,
-        });
     }
 }
 
@@ -666,13 +647,10 @@ impl<'a> GroupBuilder<'a> {
                 if let Some(Output::Value(value)) = output {
                     let value = value.as_deref();
                     let latest = self.latest[key as usize];
-                    let group = match latest {
-                        NONE => self.group(key, value),
-                        // With a single key, the lookup hits the CPU cache anyway.
-                        _ if self.latest.len() == 1 => self.group(key, value),
-                        latest if self.values.get(latest) == value => latest,
-                        _ => self.group(key, value),
-                    };
+                    // With a single key, the lookup hits the CPU cache anyway.
+                    let is_latest =
+                        latest != NONE && self.latest.len() > 1 && self.values.get(latest) == value;
+                    let group = if is_latest { latest } else { self.group(key, value) };
                     self.groups.read(group, call, returned);
                 }
             }
