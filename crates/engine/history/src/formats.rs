@@ -304,16 +304,7 @@ impl ImportedHistory {
         if let Some(text) = &hints.initial {
             history.initial = model.parse_initial(text, encoder)?;
         }
-        Ok(ImportedHistory {
-            history,
-            format,
-            model,
-            timed,
-            keyed: true,
-            nemesis: Vec::new(),
-            unknown_lines: None,
-            workload_calls: 0,
-        })
+        Ok(ImportedHistory { model, timed, ..ImportedHistory::from_recorded(history, format) })
     }
 
     /// Applies the initial value in `hints`, if there is one, to a [recorded](Self::from_recorded)

@@ -115,12 +115,8 @@ pub fn parse_bytes(value: &Value) -> Option<Vec<u8>> {
 
 /// Decodes pairs of hexadecimal digits. Returns `None` if `text` contains anything else.
 pub fn decode_hex(text: &str) -> Option<Vec<u8>> {
-    let digits = text.as_bytes();
-    if !digits.len().is_multiple_of(2) {
-        return None;
-    }
+    let (pairs, []) = text.as_bytes().as_chunks() else { return None };
     let half = |digit: u8| char::from(digit).to_digit(16);
-    let (pairs, _) = digits.as_chunks();
     pairs.iter().map(|&[high, low]| u8::try_from(half(high)? * 16 + half(low)?).ok()).collect()
 }
 
@@ -131,9 +127,7 @@ fn to_short_string(value: &Value) -> String {
 
     let mut found = value.to_string();
     if found.len() > MAX_BYTES {
-        let room = MAX_BYTES - ELLIPSIS.len();
-        let cut = (0..=room).rev().find(|at| found.is_char_boundary(*at)).unwrap_or(0);
-        found.truncate(cut);
+        found.truncate(found.floor_char_boundary(MAX_BYTES - ELLIPSIS.len()));
         found.push_str(ELLIPSIS);
     }
 

@@ -15,13 +15,13 @@ const MAX_DEPTH: usize = 64;
 /// A callback that receives each event of a history with its line number.
 pub(super) type Visitor<'v> = dyn FnMut(u64, &Datum<'_>) -> Result<(), HistoryFileError> + 'v;
 
-/// Appends `bytes` as an EDN string. Invalid UTF-8 is escaped and enclosed in angle brackets.
-pub(super) fn edn_text(line: &mut String, bytes: &[u8]) {
+/// Formats `bytes` as an EDN string. Invalid UTF-8 is escaped and enclosed in angle brackets.
+pub(super) fn edn_text(bytes: &[u8]) -> String {
     let text = match std::str::from_utf8(bytes) {
         Ok(text) => text.to_owned(),
         Err(_) => format!("<{}>", bytes.escape_ascii()),
     };
-    line.push_str(&serde_json::Value::String(text).to_string());
+    serde_json::Value::String(text).to_string()
 }
 
 /// Parses a sequence of maps, optionally enclosed in a vector or list, and passes each to `visit`.

@@ -101,15 +101,7 @@ impl Events {
         keyed: bool,
     ) -> ImportedHistory {
         let history = History { initial, ..self.builder.finish() };
-        ImportedHistory {
-            history,
-            format,
-            model,
-            timed: self.timed,
-            keyed,
-            nemesis: self.nemesis,
-            unknown_lines: None,
-            workload_calls: 0,
-        }
+        let recorded = ImportedHistory::from_recorded(history, format);
+        ImportedHistory { model, timed: self.timed, keyed, nemesis: self.nemesis, ..recorded }
     }
 }

@@ -1,6 +1,5 @@
 //! Writes histories in Squall's, Jepsen's and Porcupine's formats.
 
-use std::fmt::Write as _;
 use std::io::{self, Write};
 
 use serde_json::{Value as Json, json};
@@ -126,11 +125,8 @@ fn json_value(value: Option<&Value>) -> Json {
 pub fn write_jepsen_edn(history: &History, out: &mut dyn Write) -> io::Result<()> {
     writeln!(out, "{NIL_IS_ABSENCE}")?;
 
-    let mut line = String::new();
-    for (index, event) in events(history).into_iter().enumerate() {
-        line.clear();
-        let operation = event.operation;
-        let kind = match (&operation.outcome, event.returns) {
+    for (index, HistoryEvent { operation, returns }) in events(history).into_iter().enumerate() {
+        let kind = match (&operation.outcome, returns) {
             (_, false) => "invoke",
             (Outcome::Ok { output: Output::Swapped(false), .. } | Outcome::Failed(_), _) => "fail",
             (Outcome::Ok { .. }, _) => "ok",
@@ -138,51 +134,37 @@ pub fn write_jepsen_edn(history: &History, out: &mut dyn Write) -> io::Result<()
         };
         let call = operation.op.as_model_call();
         let f = call.map_or_else(|| name_of(operation.op.kind()), |call| call.kind.name);
-        let at = if event.returns { operation.returned_at } else { operation.invoked_at };
+        let at = if returns { operation.returned_at } else { operation.invoked_at };
+        let time = if at & UNTIMED_FLAG == 0 { format!(":time {at} ") } else { String::new() };
         let process = operation.id.client;
 
-        write!(line, "{{:index {index} ").expect("writing to a String cannot fail");
-        if at & UNTIMED_FLAG == 0 {
-            write!(line, ":time {at} ").expect("writing to a String cannot fail");
-        }
-        write!(line, ":type :{kind} :process {process} :f :{f} :key ")
-            .expect("writing to a String cannot fail");
+        let key = edn_text(operation.op.key());
+        let value = match call {
+            Some(call) => objects::edn_value(call, operation, returns),
+            None => edn_value(operation, returns),
+        };
 
-        edn_text(&mut line, operation.op.key());
-        line.push_str(" :value ");
-        match call {
-            Some(call) => objects::write(&mut line, call, operation, event.returns),
-            None => edn_value(&mut line, operation, event.returns),
-        }
-
-        line.push('}');
-        writeln!(out, "{line}")?;
+        writeln!(
+            out,
+            "{{:index {index} {time}:type :{kind} :process {process} :f :{f} :key {key} :value {value}}}"
+        )?;
     }
     Ok(())
 }
 
-fn edn_value(line: &mut String, operation: &Operation, returns: bool) {
-    let value = match &operation.outcome {
-        Outcome::Ok { output: Output::Value(seen), .. } if returns => seen.as_ref(),
-        _ => operation.op.value(),
+fn edn_value(operation: &Operation, returns: bool) -> String {
+    let value = match operation.read_value() {
+        Some(seen) if returns => optional_edn_text(seen),
+        _ => optional_edn_text(operation.op.value()),
     };
     match operation.op.expected_value() {
-        None => optional_edn_text(line, value),
-        Some(expect) => {
-            line.push('[');
-            optional_edn_text(line, expect);
-            line.push(' ');
-            optional_edn_text(line, value);
-            line.push(']');
-        }
+        None => value,
+        Some(expect) => format!("[{} {value}]", optional_edn_text(expect)),
     }
 }
 
-fn optional_edn_text(line: &mut String, value: Option<&Value>) {
-    match value {
-        Some(value) => edn_text(line, value),
-        None => line.push_str("nil"),
-    }
+fn optional_edn_text(value: Option<&Value>) -> String {
+    value.map_or_else(|| "nil".to_owned(), |value| edn_text(value))
 }
 
 /// Writes `history` as a JSON array of Porcupine operations, one per line.

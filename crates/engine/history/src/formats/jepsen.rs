@@ -36,8 +36,9 @@ pub(super) fn read(
     hints: &FormatHints,
     format: HistoryFormat,
 ) -> Result<ImportedHistory, HistoryFileError> {
-    let nil_is_absence = declares_nil_as_absence(text) || format == HistoryFormat::PorcupineKv;
-    history(&|visit| edn::for_each_map(text, visit), hints, format, nil_is_absence)
+    let mut hints = hints.clone();
+    hints.nil_is_absent |= declares_nil_as_absence(text) || format == HistoryFormat::PorcupineKv;
+    history(&|visit| edn::for_each_map(text, visit), &hints, format)
 }
 
 fn declares_nil_as_absence(text: &str) -> bool {
@@ -73,7 +74,6 @@ pub(super) fn history(
     source: &Source<'_>,
     hints: &FormatHints,
     format: HistoryFormat,
-    nil_is_absence: bool,
 ) -> Result<ImportedHistory, HistoryFileError> {
     let mut survey = Survey::default();
     source(&mut |line, form| survey.observe(line, form))?;
@@ -91,7 +91,7 @@ pub(super) fn history(
 
     Encoder::run(|encoder| {
         let mut translator = Translator {
-            nil_is_absence: nil_is_absence || hints.nil_is_absent,
+            nil_is_absence: hints.nil_is_absent,
             keys,
             model: hints.model.or(object.map(HistoryModel::Object)),
             calls: object.map(Calls::new),
@@ -196,10 +196,7 @@ impl Survey {
         };
         let errors = self.functions.iter().filter(|(f, _)| !is_call(f));
         let first = errors.filter_map(|(_, error)| error.as_ref()).min_by_key(|error| error.line);
-        match first {
-            Some(error) => Err(error.clone()),
-            None => Ok(()),
-        }
+        first.cloned().map_or(Ok(()), Err)
     }
 }
 

@@ -70,7 +70,6 @@ pub(super) fn read(text: &str, hints: &FormatHints) -> Result<ImportedHistory, H
         &|visit| for_each_event(text, classify, visit),
         hints,
         HistoryFormat::JepsenText,
-        false,
     )
 }
 
@@ -96,12 +95,7 @@ pub(super) fn read_log(
         return Err(HistoryFileError::whole_file(message));
     }
 
-    jepsen::history(
-        &|visit| for_each_event(text, classify, visit),
-        hints,
-        HistoryFormat::JepsenLog,
-        false,
-    )
+    jepsen::history(&|visit| for_each_event(text, classify, visit), hints, HistoryFormat::JepsenLog)
 }
 
 /// Returns the message part of a log entry, or `None` if the entry doesn't describe an operation.

@@ -14,7 +14,7 @@ use squall_system::{Key, Model, ModelCall, Op, Output, Value};
 
 use super::datum::{Datum, truncate};
 use super::edn::{self, edn_text};
-use crate::operation::{Operation, Outcome};
+use crate::operation::Operation;
 
 /// The form of a call's argument or result.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -295,16 +295,12 @@ pub(super) fn check_argument(op: &Op) -> Result<(), String> {
     Err(format!("the argument of `{name}` should be {expected}, found `{found}`"))
 }
 
-/// Appends a call's value to `line` as EDN. The value is the call's result if `returns` is set and
-/// there is a result, and its argument otherwise.
-pub(super) fn write(line: &mut String, call: ModelCall<'_>, operation: &Operation, returns: bool) {
+/// Formats a call's value as EDN. The value is the call's result if `returns` is set and there is a
+/// result, and its argument otherwise.
+pub(super) fn edn_value(call: ModelCall<'_>, operation: &Operation, returns: bool) -> String {
     let (argument, result) = signature(call.model, call.kind.name);
-    let answer = match &operation.outcome {
-        Outcome::Ok { output: Output::Value(answer), .. } if returns => {
-            Some(String::from_utf8_lossy(answer.as_deref().unwrap_or_default()))
-        }
-        _ => None,
-    };
+    let answer = operation.read_value().filter(|_| returns);
+    let answer = answer.map(|answer| String::from_utf8_lossy(answer.map_or(&[], |text| &text[..])));
     let (shape, text) = match answer.as_deref() {
         Some(text) => (result, text),
         None => (argument, call.argument),
@@ -315,7 +311,7 @@ pub(super) fn write(line: &mut String, call: ModelCall<'_>, operation: &Operatio
     };
     let all = |text| words(text).iter().map(|word| edn_word(word)).collect::<Vec<_>>().join(" ");
 
-    *line += &match shape {
+    match shape {
         Shape::Transaction => {
             let mut seen = words(answer.as_deref().unwrap_or_default()).into_iter();
             let steps = words(call.argument).into_iter().map(|step| {
@@ -334,7 +330,7 @@ pub(super) fn write(line: &mut String, call: ModelCall<'_>, operation: &Operatio
         Shape::Sequence | Shape::Collection => format!("[{}]", all(text)),
         Shape::Words if text.contains(' ') => format!("[{}]", all(text)),
         _ => edn_word(text),
-    };
+    }
 }
 
 /// Formats `x=1` as `x 1`, and `x` or `x=` as `x nil`.
@@ -355,7 +351,5 @@ fn edn_word(word: &str) -> String {
         return word.to_owned();
     }
 
-    let mut text = String::new();
-    edn_text(&mut text, word.as_bytes());
-    text
+    edn_text(word.as_bytes())
 }
