@@ -111,20 +111,15 @@ impl AdminAnswers {
         self.open.push(PendingAdminOp { id, seq, goal });
     }
 
-    /// Records the completion of an admin operation, and checks it if it succeeded.
-    pub(crate) fn on_complete(
-        &mut self,
-        seq: u64,
-        id: OpId,
-        done: bool,
-        violations: &mut ViolationLog,
-    ) {
+    /// Forgets an admin operation that has failed.
+    pub(crate) fn on_failure(&mut self, id: OpId) {
+        self.open.retain(|open| open.id != id);
+    }
+
+    /// Checks an admin operation that has succeeded.
+    pub(crate) fn on_success(&mut self, seq: u64, id: OpId, violations: &mut ViolationLog) {
         let Some(place) = self.open.iter().position(|open| open.id == id) else { return };
         let open = self.open.swap_remove(place);
-
-        if !done {
-            return;
-        }
 
         match open.goal {
             Goal::Change { met: false, newest, .. } => {
@@ -154,9 +149,6 @@ impl AdminAnswers {
         violations: &mut ViolationLog,
     ) {
         match *event.raft_event {
-            RaftEvent::Conf { index, voters, outgoing, learners } => {
-                self.on_configuration(event, &Configuration { index, voters, outgoing, learners });
-            }
             RaftEvent::Role { role, term, .. } => {
                 self.may_have_resumed[event.node] = false;
                 if role == Role::Leader {
@@ -180,13 +172,15 @@ impl AdminAnswers {
         }
     }
 
-    fn on_configuration(&mut self, event: NodeEvent<'_>, new: &Configuration) {
+    /// Updates the pending membership changes with a committed configuration. `report` is the node
+    /// and the sequence number of the event that reported it.
+    pub(crate) fn on_configuration(&mut self, report: (NodeId, u64), new: &Configuration) {
         for open in &mut self.open {
             let Goal::Change { changes, base, met, newest } = &mut open.goal else { continue };
             if new.index > *base {
                 *met |= includes_changes(new, changes);
                 if newest.is_none_or(|(known, _)| known.index < new.index) {
-                    *newest = Some((*new, (event.node, event.seq)));
+                    *newest = Some((*new, report));
                 }
             }
         }

@@ -43,22 +43,15 @@ pub(crate) fn thread_panic(seq: u64, node: NodeId, summary: &str, detail: &str) 
     found.with_location(summary).with_events(&[(node, seq)])
 }
 
-/// Reports a failed `always!` in application code.
-pub(crate) fn report_assertion(
-    seq: u64,
-    node: NodeId,
-    name: &str,
-    message: &str,
-    violations: &mut ViolationLog,
-) {
+/// Returns the violation for a failed `always!` in application code.
+pub(crate) fn failed_assertion(seq: u64, node: NodeId, name: &str, message: &str) -> Violation {
     let (actor, node) = match node {
         0 => ("a program of the operator".to_owned(), 0),
         squall_trace::WORKLOAD => ("the workload".to_owned(), 0),
         _ => (format!("n{node}"), node),
     };
     let message = format!("{actor} failed the assertion `{name}`: {message}");
-    let found = Violation::new(Kind::Assertion, message).with_location(name);
-    violations.add(found.with_events(&[(node, seq)]));
+    Violation::new(Kind::Assertion, message).with_location(name).with_events(&[(node, seq)])
 }
 
 /// Tracks the requests that let a node halt, and reports the halts that are not acceptable.

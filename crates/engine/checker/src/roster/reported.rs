@@ -108,11 +108,10 @@ impl ReportedMembers {
 
     /// Processes the report of a committed configuration, in a cluster that has the `current` voters.
     /// Returns `true` if that configuration supersedes a membership that an operator had forced.
-    pub(super) fn observe_committed(&mut self, raft_event: &RaftEvent, current: NodeSet) -> bool {
-        let RaftEvent::Conf { index: Some(index), voters, outgoing, learners } = *raft_event else {
+    pub(super) fn observe_committed(&mut self, reported: Configuration, current: NodeSet) -> bool {
+        let Configuration { index: Some(index), voters, outgoing, .. } = reported else {
             return false;
         };
-        let reported = Configuration { index: Some(index), voters, outgoing, learners };
         self.list(reported.members());
 
         let ends_override = self

@@ -1,7 +1,7 @@
 //! Enumerates the short histories of one voter, and shows that each of its excuses has a cause and an end.
 
 use squall_history::OpId;
-use squall_system::{ConfTransition, DiskFault, RaftEventKinds, Role};
+use squall_system::{ConfTransition, DiskFault, RaftEvent, RaftEventKinds, Role};
 use squall_trace::{FaultId, ReplyKind};
 
 use super::*;
@@ -140,7 +140,7 @@ impl History {
         let voters = NodeSet::first_n(if has_node { 3 } else { 2 });
         let none = NodeSet::EMPTY;
         let index = Some(self.index);
-        self.roster.observe_committed(&RaftEvent::Conf {
+        self.roster.observe_committed(Configuration {
             index,
             voters,
             outgoing: none,
@@ -348,7 +348,7 @@ fn forced_membership_lasts_until_the_log_matches_it() {
     let report = |roster: &mut Roster, index: u64, voters: NodeId| {
         let none = NodeSet::EMPTY;
         let voters = NodeSet::first_n(voters);
-        roster.observe_committed(&RaftEvent::Conf {
+        roster.observe_committed(Configuration {
             index: Some(index),
             voters,
             outgoing: none,
