@@ -142,6 +142,19 @@ impl ViolationLog {
         }
     }
 
+    /// Like [`report`](Self::report), for a violation by one node. The evidence is `event`, and the
+    /// sequence numbers of that node's `earlier` events.
+    pub(crate) fn report_at(
+        &mut self,
+        event: NodeEvent<'_>,
+        kind: impl Invariant,
+        earlier: &[u64],
+        message: String,
+    ) {
+        let evidence = earlier.iter().chain([&event.seq]).map(|seq| (event.node, *seq));
+        self.report(kind, &Vec::from_iter(evidence), message);
+    }
+
     /// Like [`report`](Self::report), but also records the operation that the violation concerns.
     pub(crate) fn report_for_op(
         &mut self,

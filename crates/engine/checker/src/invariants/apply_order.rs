@@ -26,33 +26,23 @@ pub(crate) fn observe(event: NodeEvent<'_>, replica: &Replica, violations: &mut 
     // A node that doesn't report its recovery may resume at any index.
     let knows_last = last > 0 || violations.available().contains(RaftEventKind::Recovered);
 
-    let mut report = |kind, since, message| {
-        violations.report(kind, &[(node, since), (node, event.seq)], message);
-    };
     let since = &replica.since;
 
     if index <= last {
-        report(
-            Kind::Again,
-            since.applied,
-            format!("n{node} applied index {index} again after it had applied up to index {last}"),
-        );
+        let message =
+            format!("n{node} applied index {index} again after it had applied up to index {last}");
+        violations.report_at(event, Kind::Again, &[since.applied], message);
     } else if index - 1 > last && knows_last {
-        report(
-            Kind::Gap,
-            since.applied,
-            format!(
-                "n{node} skipped entries: it applied index {index} directly after index {last}"
-            ),
+        let message = format!(
+            "n{node} skipped entries: it applied index {index} directly after index {last}"
         );
+        violations.report_at(event, Kind::Gap, &[since.applied], message);
     }
 
     if index > replica.commit {
         let commit = replica.commit;
-        report(
-            Kind::Uncommitted,
-            since.commit,
-            format!("n{node} applied index {index} while its commit index was only {commit}"),
-        );
+        let message =
+            format!("n{node} applied index {index} while its commit index was only {commit}");
+        violations.report_at(event, Kind::Uncommitted, &[since.commit], message);
     }
 }

@@ -44,8 +44,7 @@ impl CommitMonotonic {
         violations: &mut ViolationLog,
     ) {
         let (commit, seq) = self.commit[event.node];
-        let evidence = [(event.node, seq), (event.node, event.seq)];
-        check_within_log("recovered", commit, &evidence, replica, violations);
+        check_within_log(event, "recovered", (commit, seq), replica, violations);
     }
 
     /// Checks an event that changes the commit index or truncates the log.
@@ -55,59 +54,50 @@ impl CommitMonotonic {
         replica: &Replica,
         violations: &mut ViolationLog,
     ) {
-        let known = &mut self.commit[event.node];
+        let node = event.node;
+        let known = &mut self.commit[node];
         let (bound, bound_seq) = *known;
-        let evidence = [(event.node, bound_seq), (event.node, event.seq)];
 
         match *event.raft_event {
             RaftEvent::Recovered { commit, .. } => *known = (commit, event.seq),
             RaftEvent::Commit { index } => {
                 if index < bound {
-                    let message = format!(
-                        "n{} decreased its commit index from {bound} to {index}",
-                        event.node
-                    );
-                    violations.report(Kind::Decreased, &evidence, message);
+                    let message =
+                        format!("n{node} decreased its commit index from {bound} to {index}");
+                    violations.report_at(event, Kind::Decreased, &[bound_seq], message);
                 }
                 *known = (index, event.seq);
-                check_within_log(
-                    "reported",
-                    index,
-                    &[(event.node, event.seq)],
-                    replica,
-                    violations,
-                );
+                check_within_log(event, "reported", *known, replica, violations);
             }
             RaftEvent::SnapshotInstalled { index, .. } if index > bound => {
                 *known = (index, event.seq)
             }
             RaftEvent::Truncate { from } if from <= bound => {
                 let message = format!(
-                    "n{} truncated its log from index {from} although it had committed up to \
-                     index {bound}",
-                    event.node
+                    "n{node} truncated its log from index {from} although it had committed up to \
+                     index {bound}"
                 );
-                violations.report(Kind::TruncatedCommitted, &evidence, message);
+                violations.report_at(event, Kind::TruncatedCommitted, &[bound_seq], message);
             }
             _ => {}
         }
     }
 }
 
-/// Reports a violation if `commit` is past the end of the node's log.
+/// Reports a violation if `commit`, which the node has reported in the event `seq`, is past the end
+/// of its log.
 fn check_within_log(
+    event: NodeEvent<'_>,
     how: &str,
-    commit: u64,
-    evidence: &[(NodeId, u64)],
+    (commit, seq): (u64, u64),
     replica: &Replica,
     violations: &mut ViolationLog,
 ) {
     let last = replica.log.last_index();
     if commit > last {
-        let node = evidence[0].0;
+        let node = event.node;
         let message =
             format!("n{node} {how} commit index {commit}, but its log ends at index {last}");
-        let evidence = [evidence, &[(node, replica.log.seq_at(last))]].concat();
-        violations.report(Kind::BeyondLog, &evidence, message);
+        violations.report_at(event, Kind::BeyondLog, &[seq, replica.log.seq_at(last)], message);
     }
 }

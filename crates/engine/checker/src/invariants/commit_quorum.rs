@@ -178,17 +178,15 @@ fn check_earlier_term(
         return;
     }
 
-    violations.report(
-        Kind::EarlierTerm,
-        &[reporter.since.role, log.seq_at(index), event.seq].map(|seq| (event.node, seq)),
-        format!(
-            "n{}, the leader of term {}, committed index {index} from term {term} \
-             without committing an entry from its own term",
-            event.node,
-            RaftTerm(reporter.term),
-            term = RaftTerm(term)
-        ),
+    let message = format!(
+        "n{}, the leader of term {}, committed index {index} from term {} without committing an \
+         entry from its own term",
+        event.node,
+        RaftTerm(reporter.term),
+        RaftTerm(term)
     );
+    let earlier = [reporter.since.role, log.seq_at(index)];
+    violations.report_at(event, Kind::EarlierTerm, &earlier, message);
 }
 
 /// Returns whether `follower` may only be repeating a commit of its leader, whose configuration differs

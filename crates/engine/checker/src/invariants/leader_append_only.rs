@@ -17,15 +17,13 @@ invariant! {
 pub(crate) fn observe(event: NodeEvent<'_>, replica: &Replica, violations: &mut ViolationLog) {
     let RaftEvent::Truncate { from } = *event.raft_event else { return };
     if replica.role == Role::Leader && from <= replica.log.last_index() {
-        violations.report(
-            Kind::Truncated,
-            &[replica.since.role, replica.log.seq_at(from), event.seq].map(|seq| (event.node, seq)),
-            format!(
-                "n{}, the leader of term {}, truncated entries {from} to {} from its own log",
-                event.node,
-                RaftTerm(replica.term),
-                replica.log.last_index()
-            ),
+        let message = format!(
+            "n{}, the leader of term {}, truncated entries {from} to {} from its own log",
+            event.node,
+            RaftTerm(replica.term),
+            replica.log.last_index()
         );
+        let earlier = [replica.since.role, replica.log.seq_at(from)];
+        violations.report_at(event, Kind::Truncated, &earlier, message);
     }
 }

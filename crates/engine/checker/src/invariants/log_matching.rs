@@ -91,31 +91,25 @@ impl LogMatching {
         (index, term, digest): (u64, u64, u64),
         violations: &mut ViolationLog,
     ) {
+        let NodeEvent { node, seq, .. } = event;
         let log = &replica.log;
-        if index > log.last_index() + 1 {
-            let message = format!(
-                "n{} has a gap in its log: entry {index} follows index {}",
-                event.node,
-                log.last_index()
-            );
-            let end = log.seq_at(log.last_index());
-            violations.report(Kind::Gap, &[(event.node, end), (event.node, event.seq)], message);
+        let last = log.last_index();
+        if index > last + 1 {
+            let message =
+                format!("n{node} has a gap in its log: entry {index} follows index {last}");
+            violations.report_at(event, Kind::Gap, &[log.seq_at(last)], message);
             return;
         }
 
         let previous_term = log.term_at(index - 1);
         if previous_term.is_some_and(|previous| previous > term) {
             let message = format!(
-                "n{} has entry {index} (term {term}) in its log after an entry from a later term",
-                event.node,
-                term = RaftTerm(term)
+                "n{node} has entry {index} (term {}) in its log after an entry from a later term",
+                RaftTerm(term)
             );
-            let evidence = [(event.node, log.seq_at(index - 1)), (event.node, event.seq)];
-            violations.report(Kind::TermDecreased, &evidence, message);
+            violations.report_at(event, Kind::TermDecreased, &[log.seq_at(index - 1)], message);
         }
 
-        let node = event.node;
-        let seq = event.seq;
         let new = SeenEntry { term, digest, previous_term, node, seq, is_shared: false };
         self.compare(index, new, violations);
     }
@@ -139,10 +133,8 @@ impl LogMatching {
         }
 
         old.is_shared |= old.node != new.node;
-        let predecessor_differs = match (old.previous_term, new.previous_term) {
-            (Some(old), Some(new)) => old != new,
-            _ => false,
-        };
+        let predecessor_differs =
+            old.previous_term.zip(new.previous_term).is_some_and(|(old, new)| old != new);
         old.previous_term = old.previous_term.or(new.previous_term);
 
         if old.digest != new.digest || predecessor_differs {

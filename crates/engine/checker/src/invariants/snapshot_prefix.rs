@@ -52,30 +52,27 @@ pub(crate) fn report(mismatch: &Mismatch, violations: &mut ViolationLog) {
 
 /// Checks a snapshot or compaction against the state of `replica` before the event.
 pub(crate) fn observe(event: NodeEvent<'_>, replica: &Replica, violations: &mut ViolationLog) {
-    let (kind, since, message) = match *event.raft_event {
+    let node = event.node;
+    match *event.raft_event {
         RaftEvent::SnapshotTaken { index, .. } if index > replica.applied => {
             let applied = replica.applied;
-            let node = event.node;
             let message = format!(
                 "n{node} took a snapshot at index {index} although it had only applied up to \
                  index {applied}"
             );
-            (Kind::Ahead, replica.since.applied, message)
+            violations.report_at(event, Kind::Ahead, &[replica.since.applied], message);
         }
         RaftEvent::Compact { first_index } if first_index > replica.snapshot + 1 => {
             let snapshot = match replica.snapshot {
                 0 => "it has no snapshot of those entries".to_owned(),
                 index => format!("its snapshot only covers up to index {index}"),
             };
-            let node = event.node;
             let message =
                 format!("n{node} compacted its log before index {first_index}, but {snapshot}");
-            (Kind::CompactedBeyond, replica.since.snapshot, message)
+            violations.report_at(event, Kind::CompactedBeyond, &[replica.since.snapshot], message);
         }
-        _ => return,
-    };
-
-    violations.report(kind, &[(event.node, since), (event.node, event.seq)], message);
+        _ => {}
+    }
 }
 
 /// Checks that no entries are missing between a recovered state machine and the recovered log.
@@ -106,9 +103,9 @@ pub(crate) fn check_recovery(
             "{gap}, although it had completed a snapshot at index {completed}; that snapshot was not \
              durable, or was not restored"
         );
-        violations.report(Kind::Lost, &[(node, since), (node, event.seq)], message);
+        violations.report_at(event, Kind::Lost, &[since], message);
     } else {
         let message = format!("{gap}; it had compacted its log before a snapshot covered it");
-        violations.report(Kind::CompactedBeyond, &[(node, event.seq)], message);
+        violations.report_at(event, Kind::CompactedBeyond, &[], message);
     }
 }
