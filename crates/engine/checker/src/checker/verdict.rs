@@ -6,6 +6,7 @@ use squall_system::Key;
 use squall_trace::{Inconclusive, InconclusiveCause, Verdict, Violation};
 
 use super::Checker;
+use crate::invariants::durability::FinalState;
 use crate::invariants::{exactly_once, lost_writes};
 
 impl Checker {
@@ -86,8 +87,8 @@ impl Checker {
 
     /// Checks that no acknowledged write was lost, and that no write took effect twice.
     fn check_writes(&mut self, history: &History) {
-        let violations = &mut self.violation_log;
-        self.durability.finish(history, &self.roster, &self.committed, &self.states, violations);
+        let Checker { durability, roster, committed, states, violation_log: violations, .. } = self;
+        FinalState { durability, roster, committed, states }.check(history, violations);
 
         if let Some(start) = self.final_reads {
             lost_writes::find(history, start, self.final_power_failure, violations);

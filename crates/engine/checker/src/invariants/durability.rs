@@ -149,31 +149,33 @@ impl Durability {
     pub(crate) fn cluster_recovered(&mut self, seq: u64) {
         self.recovered_seq = Some(seq);
     }
+}
 
+/// The final state of a run, against which the acknowledged writes are checked.
+pub(crate) struct FinalState<'a> {
+    pub(crate) durability: &'a Durability,
+    pub(crate) roster: &'a Roster,
+    pub(crate) committed: &'a Committed,
+    pub(crate) states: &'a StateDigests,
+}
+
+impl FinalState<'_> {
     /// Checks that every acknowledged write in `history` is durable.
     ///
     /// The check is skipped if no disk was read, no node ever reported a commit or a state digest,
     /// or the final voters are unknown.
-    pub(crate) fn finish(
-        &self,
-        history: &History,
-        roster: &Roster,
-        committed: &Committed,
-        states: &StateDigests,
-        violations: &mut ViolationLog,
-    ) {
-        if !self.can_check(roster, committed, states) {
+    pub(crate) fn check(&self, history: &History, violations: &mut ViolationLog) {
+        if !self.can_check() {
             return;
         }
 
         let mut lost: BTreeMap<(Kind, &Key), (Vec<&Operation>, String)> = BTreeMap::new();
         for operation in &history.operations {
             let Some(index) = acknowledged_at(operation) else { continue };
-            let found = if self.committed_too_late(operation.returned_seq, index, committed, states)
-            {
+            let found = if self.committed_too_late(operation.returned_seq, index) {
                 Some((Kind::AckedNotCommitted, never_committed(index)))
             } else {
-                self.check_index(index, roster, committed, states)
+                self.check_index(index)
             };
             let Some((kind, message)) = found else { continue };
             let entry =
@@ -187,43 +189,34 @@ impl Durability {
         for ((kind, _), (operations, message)) in lost {
             if violations.is_enabled(kind) {
                 let mut violation = self.violation(kind, &operations, &message);
-                let disk = self.disk_at_fault(kind, operations[0], roster, committed, states);
+                let disk = self.disk_at_fault(kind, operations[0]);
                 violation.happened = disk.or(violation.happened);
                 violations.add(violation);
             }
         }
     }
 
-    fn can_check(&self, roster: &Roster, committed: &Committed, states: &StateDigests) -> bool {
-        !self.disks.is_empty()
-            && roster.quorums().uncertain.is_empty()
-            && (committed.last_index() > 0 || !states.is_empty())
+    fn can_check(&self) -> bool {
+        !self.durability.disks.is_empty()
+            && self.roster.quorums().uncertain.is_empty()
+            && (self.committed.last_index() > 0 || !self.states.is_empty())
     }
 
     /// Returns `true` if the entry at `index` was committed too late to belong to an operation that
     /// returned at the event `returned_seq`. That is the case if the operation returned before the
     /// cluster converged, and the entry was first committed afterward.
-    fn committed_too_late(
-        &self,
-        returned_seq: u64,
-        index: u64,
-        committed: &Committed,
-        states: &StateDigests,
-    ) -> bool {
-        let Some(recovered_seq) = self.recovered_seq else { return false };
+    fn committed_too_late(&self, returned_seq: u64, index: u64) -> bool {
+        let FinalState { durability, committed, states, .. } = *self;
+        let Some(recovered_seq) = durability.recovered_seq else { return false };
         let known = [committed.at(index).map(|entry| entry.seq), states.reported_at(index)];
         let known = known.into_iter().flatten().min();
         returned_seq < recovered_seq && known.is_some_and(|known| known > recovered_seq)
     }
 
     /// Returns the kind and description of the violation if the entry at `index` is not durable.
-    fn check_index(
-        &self,
-        index: u64,
-        roster: &Roster,
-        committed: &Committed,
-        states: &StateDigests,
-    ) -> Option<(Kind, String)> {
+    fn check_index(&self, index: u64) -> Option<(Kind, String)> {
+        let FinalState { durability, roster, committed, states } = *self;
+        let Durability { disks, damaged, .. } = durability;
         let Some(entry) = committed.at(index) else {
             let unknown = index > committed.last_index() && states.reported_at(index).is_none();
             return unknown.then(|| (Kind::AckedNotCommitted, never_committed(index)));
@@ -236,8 +229,7 @@ impl Durability {
         };
 
         let voters = configuration.all_voters();
-        let holders: NodeSet =
-            voters.iter().filter(|&node| self.holds(node, entry, states)).collect();
+        let holders: NodeSet = voters.iter().filter(|&node| self.holds(node, entry)).collect();
         if is_durable_on(holders) {
             return None;
         }
@@ -245,7 +237,7 @@ impl Durability {
         // The module documentation explains why a corrupted voter may count as a holder.
         let refused: NodeSet = voters.iter().filter(|&node| self.failed_recovery(node)).collect();
         let corrupted = refused.iter().filter(|node| {
-            self.damaged.get(node).is_some_and(|last| *last >= index || !configuration.is_initial())
+            damaged.get(node).is_some_and(|last| *last >= index || !configuration.is_initial())
         });
         if is_durable_on(holders.union(corrupted.collect())) {
             return None;
@@ -264,7 +256,7 @@ impl Durability {
 
         // Such a snapshot looks like a copy of the entry in a timeline, so say why it doesn't count.
         let has_wrong_snapshot = |node: &NodeId| {
-            self.disks.get(node).is_some_and(|(_, found)| {
+            disks.get(node).is_some_and(|(_, found)| {
                 found.snapshot_index >= index && !is_in_snapshot(found, index, states)
             })
         };
@@ -279,31 +271,23 @@ impl Durability {
     }
 
     /// Returns the reading of the first voter's disk that shows the violation of `kind` for `write`.
-    fn disk_at_fault(
-        &self,
-        kind: Kind,
-        write: &Operation,
-        roster: &Roster,
-        committed: &Committed,
-        states: &StateDigests,
-    ) -> Option<Moment> {
-        let entry = committed.at(acknowledged_at(write)?)?;
-        let node = roster.configuration().all_voters().iter().find(|&node| match kind {
+    fn disk_at_fault(&self, kind: Kind, write: &Operation) -> Option<Moment> {
+        let disks = &self.durability.disks;
+        let entry = self.committed.at(acknowledged_at(write)?)?;
+        let node = self.roster.configuration().all_voters().iter().find(|&node| match kind {
             Kind::Unreadable => self.failed_recovery(node),
-            Kind::AckedWriteLost => {
-                self.disks.contains_key(&node) && !self.holds(node, entry, states)
-            }
+            Kind::AckedWriteLost => disks.contains_key(&node) && !self.holds(node, entry),
             Kind::AckedNotCommitted | Kind::RowLost | Kind::RowReturned => false,
         })?;
-        self.disks.get(&node).map(|(moment, _)| *moment)
+        disks.get(&node).map(|(moment, _)| *moment)
     }
 
     fn failed_recovery(&self, node: NodeId) -> bool {
-        self.disks.get(&node).is_some_and(|(_, found)| found.refused.is_some())
+        self.durability.disks.get(&node).is_some_and(|(_, found)| found.refused.is_some())
     }
 
-    fn holds(&self, node: NodeId, entry: CommittedEntry, states: &StateDigests) -> bool {
-        let Some((_, found)) = self.disks.get(&node) else { return false };
+    fn holds(&self, node: NodeId, entry: CommittedEntry) -> bool {
+        let Some((_, found)) = self.durability.disks.get(&node) else { return false };
         if found.refused.is_some() {
             return false;
         }
@@ -314,7 +298,7 @@ impl Durability {
             .and_then(|place| found.entries.get(place));
         match held {
             Some(held) => *held == (entry.term, entry.digest),
-            None => is_in_snapshot(found, entry.index, states),
+            None => is_in_snapshot(found, entry.index, self.states),
         }
     }
 
@@ -329,7 +313,8 @@ impl Durability {
         let name = first.op.name();
         let message = format!("op {} ({name}) was acknowledged at {message}{more}", first.id);
 
-        let disks: Vec<_> = self.disks.iter().map(|(node, (read, _))| (*node, read.seq)).collect();
+        let disks = self.durability.disks.iter();
+        let disks: Vec<_> = disks.map(|(node, (read, _))| (*node, read.seq)).collect();
         let found = Violation::new(kind, message).with_operations(&[first]).with_events(&disks);
         let ops = operations.iter().take(MAX_LISTED_OPS).map(|operation| operation.id);
         Violation { ops: ops.collect(), ..found }
