@@ -1,4 +1,4 @@
-//! A fixed-size map keyed by node ID.
+//! Tables that are indexed by the ID of a node or a client.
 
 use std::ops::{Index, IndexMut};
 
@@ -37,4 +37,19 @@ impl<T> IndexMut<NodeId> for PerNode<T> {
     fn index_mut(&mut self, node: NodeId) -> &mut T {
         &mut self.0[node as usize]
     }
+}
+
+/// Returns the element for a node or client, extending the vector with default values if necessary.
+#[inline]
+pub(crate) fn element<T: Default>(items: &mut Vec<T>, id: u64) -> &mut T {
+    let index = id as usize;
+    if items.len() <= index {
+        extend_to(items, index + 1);
+    }
+    &mut items[index]
+}
+
+#[cold]
+fn extend_to<T: Default>(items: &mut Vec<T>, len: usize) {
+    items.resize_with(len, T::default);
 }

@@ -25,34 +25,16 @@ impl Checker {
         working: NodeSet,
     ) -> MemberComparison {
         let is_enabled = self.violation_log.is_enabled(member_agreement::Kind::Diverged);
-        let statement = Statement::of_replicas(nodes, index, &self.replicas);
-        self.compare_statement(statement.filter(|_| is_enabled), working)
+        let statement = Statement::of_replicas(nodes, index, &self.replicas).filter(|_| is_enabled);
+        member_agreement::compare_with_requests(statement, working, &self.roster, &self.replicas)
     }
 
     /// Compares the members that a server has last listed with the requests, if it has done so since the
     /// event `since`. The `working` nodes are healed and intact.
     #[must_use]
     pub fn compare_listed_members(&self, since: u64, working: NodeSet) -> MemberComparison {
-        self.compare_statement(
-            self.servers.listed_members.filter(|statement| statement.seq >= since),
-            working,
-        )
-    }
-
-    fn compare_statement(
-        &self,
-        statement: Option<Statement>,
-        working: NodeSet,
-    ) -> MemberComparison {
-        match statement {
-            Some(statement) => member_agreement::compare_with_requests(
-                statement,
-                working,
-                &self.roster,
-                &self.replicas,
-            ),
-            None => MemberComparison::Impossible,
-        }
+        let statement = self.servers.listed_members.filter(|statement| statement.seq >= since);
+        member_agreement::compare_with_requests(statement, working, &self.roster, &self.replicas)
     }
 
     /// Returns those of `nodes` that [`Self::compare_members`] can compare at `index`. The others are

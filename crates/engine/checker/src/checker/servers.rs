@@ -157,7 +157,7 @@ impl Checker {
     /// Treats a second recovery as a restart, whether or not the server has a new process.
     fn observe_server_recovery(&mut self, event: &Event, node: NodeId) {
         if self.replicas[node].recovered {
-            self.spec.restart(node, event);
+            self.spec.start(node, event);
             self.start_process(event.seq, node);
         }
 

@@ -143,13 +143,16 @@ impl Statement {
     }
 }
 
-/// Compares the members in a `statement` with the requests. The `working` nodes are healed and intact.
+/// Compares the members in a `statement`, if there is one, with the requests. The `working` nodes are
+/// healed and intact.
 pub(crate) fn compare_with_requests(
-    statement: Statement,
+    statement: Option<Statement>,
     working: NodeSet,
     roster: &Roster,
     replicas: &PerNode<Replica>,
 ) -> MemberComparison {
+    let Some(statement) = statement else { return MemberComparison::Impossible };
+
     let mut exempt = NodeSet::EMPTY;
     for node in unexpected_nodes(statement, roster, replicas).iter() {
         let part = Part::of(node, &statement.configuration);

@@ -12,19 +12,12 @@ use std::collections::BTreeMap;
 
 use squall_system::{MessageKind, Nanos, NodeId, NodeSet, RaftEvent};
 use squall_trace::text::format_duration;
-use squall_trace::{Event, EventKind, FaultKind, Violation};
+use squall_trace::{Event, EventKind, FaultKind, Moment, Violation};
 
 use super::Resources;
 
 /// The number of transfers in quick succession that is excessive.
 const MAX_STARTS: usize = 4;
-
-/// The start of a transfer.
-#[derive(Clone, Copy, Debug)]
-struct Start {
-    at: Nanos,
-    seq: u64,
-}
 
 /// The snapshot transfers of a run.
 #[derive(Debug, Default)]
@@ -35,8 +28,9 @@ pub(super) struct SnapshotTransfers {
     /// The nodes whose timeouts may be shorter than declared, because their clocks or settings
     /// have changed.
     retimed: NodeSet,
-    /// The latest transfers that followed each other without a reason, by sender and recipient.
-    starts: BTreeMap<(NodeId, NodeId), Vec<Start>>,
+    /// The starts of the latest transfers that followed each other without a reason, by sender and
+    /// recipient.
+    starts: BTreeMap<(NodeId, NodeId), Vec<Moment>>,
     violation: Option<Violation>,
 }
 
@@ -87,7 +81,7 @@ impl SnapshotTransfers {
         if starts.last().is_some_and(|last| event.at.saturating_sub(last.at) > max_interval) {
             starts.clear();
         }
-        starts.push(Start { at: event.at, seq: event.seq });
+        starts.push(Moment { at: event.at, seq: event.seq });
 
         if starts.len() == MAX_STARTS {
             let elapsed = format_duration(event.at.saturating_sub(starts[0].at));

@@ -28,7 +28,7 @@ use squall_history::OpId;
 use squall_system::{DiskFault, EffectKind, FilePath, NodeId, NodeSet, RaftEvent, Refusal};
 use squall_trace::{Event, EventKind, Exemption, Phase, ReplyKind};
 
-use crate::per_node::PerNode;
+use crate::per_node::{PerNode, element};
 use crate::requests::Requests;
 
 /// The number of writes that a follower must replicate, one after the other, to show that it works. The
@@ -193,7 +193,7 @@ impl Evidence {
 
             // Evidence ends the excuse.
             EventKind::Invoke { id, ref op } if !id.is_from_workload() => {
-                self.observe_invocation(id, !op.is_read())
+                *element(&mut self.is_writing, id.client) = !op.is_read();
             }
             EventKind::Reply { node, request, result: ReplyKind::Ok, .. } => {
                 self.observe_answer(node);
@@ -277,14 +277,6 @@ impl Evidence {
             counted_index: self.highest_applied_index,
             ..Replication::default()
         };
-    }
-
-    fn observe_invocation(&mut self, id: OpId, is_write: bool) {
-        let client = id.client as usize;
-        if self.is_writing.len() <= client {
-            self.is_writing.resize(client + 1, false);
-        }
-        self.is_writing[client] = is_write;
     }
 
     fn observe_answer(&mut self, node: NodeId) {

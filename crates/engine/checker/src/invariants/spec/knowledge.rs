@@ -19,8 +19,9 @@ use squall_system::MessageKind::{
 use squall_system::{MessageKind, MessageSummary, Nanos, NodeId, NodeSet, RaftTerm, Role};
 use squall_trace::{Event, FaultId, MessageId};
 
-use super::{Settings, element};
+use super::Settings;
 use crate::configuration::Configuration;
+use crate::per_node::element;
 use crate::replica::Replica;
 
 /// The maximum number of unconfirmed ReadIndex requests that are tracked for each follower. Older
