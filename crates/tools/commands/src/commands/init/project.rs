@@ -92,7 +92,7 @@ impl<'a> Project<'a> {
             Part::Starter { path, text } if !self.has(path) => self.write(path, text),
             Part::Starter { path, .. } => {
                 if self.conflicts_with(part) {
-                    self.report_file("kept", Style::Warning, path, "");
+                    self.report_file("kept", path, "");
                 }
                 Ok(())
             }
@@ -124,7 +124,7 @@ impl<'a> Project<'a> {
                     let path = shown_path(self.root, &name);
                     CommandError::environment(format!("cannot remove {path}: {error}"))
                 })?;
-                self.report_file("removed", Style::Success, &name, "");
+                self.report_file("removed", &name, "");
             }
         }
         Ok(())
@@ -144,12 +144,7 @@ impl<'a> Project<'a> {
         }
 
         self.save(path, &text)?;
-        self.report_file(
-            "replaced",
-            Style::Success,
-            path,
-            &format!(" (was from Squall {})", old.version),
-        );
+        self.report_file("replaced", path, &format!(" (was from Squall {})", old.version));
         self.has_upgraded = true;
         Ok(())
     }
@@ -160,12 +155,7 @@ impl<'a> Project<'a> {
             Some(text) => text,
             None if is_new => KNOWN_FAILURES_TEMPLATE.to_owned(),
             None => {
-                self.report_file(
-                    "kept",
-                    Style::Warning,
-                    KNOWN_FAILURES,
-                    " (not a regular text file)",
-                );
+                self.report_file("kept", KNOWN_FAILURES, " (not a regular text file)");
                 return Ok(());
             }
         };
@@ -175,20 +165,10 @@ impl<'a> Project<'a> {
             Ok(new) if new == old => {}
             Ok(new) => {
                 self.save(KNOWN_FAILURES, &new)?;
-                self.report_file(
-                    "updated",
-                    Style::Success,
-                    KNOWN_FAILURES,
-                    " (only Squall's section)",
-                );
+                self.report_file("updated", KNOWN_FAILURES, " (only Squall's section)");
             }
             Err(Edited) => {
-                self.report_file(
-                    "kept",
-                    Style::Warning,
-                    KNOWN_FAILURES,
-                    " (Squall's section is edited)",
-                );
+                self.report_file("kept", KNOWN_FAILURES, " (Squall's section is edited)");
                 self.report_text(
                     "",
                     "to upgrade it, move the entries that you have changed out of that section, and \
@@ -242,7 +222,7 @@ impl<'a> Project<'a> {
 
     fn write(&mut self, path: &str, text: &str) -> Result<(), CommandError> {
         self.save(path, text)?;
-        self.report_file("wrote", Style::Success, path, "");
+        self.report_file("wrote", path, "");
         Ok(())
     }
 
@@ -281,7 +261,7 @@ impl<'a> Project<'a> {
                 Some(header) => format!(" (edited since Squall {} wrote it)", header.version),
                 None => " (has no header from Squall)".to_owned(),
             };
-            self.report_file("kept", Style::Warning, name, &reason);
+            self.report_file("kept", name, &reason);
         }
 
         let path = shown_path(self.root, path);
@@ -292,11 +272,12 @@ impl<'a> Project<'a> {
         self.report_text("", &advice);
     }
 
-    fn report_file(&mut self, verb: &str, style: Style, path: &str, remark: &str) {
+    fn report_file(&mut self, verb: &str, path: &str, remark: &str) {
         // The many files of the Go SDK share one line, unless the user has to look at one.
         let is_in_sdk = path.starts_with(GO_SDK) && ["wrote", "replaced"].contains(&verb);
         let path = shown_path(self.root, if is_in_sdk { GO_SDK } else { path });
 
+        let style = if verb == "kept" { Style::Warning } else { Style::Success };
         let label = output::label(verb, style, self.color.on_stdout());
         let line = format!("{label}  {path}{remark}\n");
         if !self.report.contains(&line) {
