@@ -3,7 +3,7 @@
 
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 
 use signal_hook::consts::{SIGINT, SIGTERM, SIGXFSZ};
@@ -16,8 +16,7 @@ use crate::exit::SIGNAL_EXIT_BASE;
 /// Records whether SIGINT or SIGTERM has been received.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Signals {
-    received: Arc<AtomicBool>,
-    /// The number of the most recently received signal.
+    /// The number of the most recently received signal, or 0 if there has been none.
     number: Arc<AtomicUsize>,
 }
 
@@ -42,7 +41,6 @@ impl Signals {
         let signals = Signals::default();
         for signal in [SIGINT, SIGTERM] {
             flag::register_usize(signal, signals.number.clone(), signal as usize)?;
-            flag::register(signal, signals.received.clone())?;
         }
 
         // Make a write that exceeds the file size limit return an error.
@@ -53,12 +51,12 @@ impl Signals {
     /// Returns the conventional exit code (130 or 143) if a signal has been received.
     pub(crate) fn exit_code(&self) -> Option<u8> {
         let number = self.number.load(Ordering::Relaxed) as i32;
-        self.received()
+        (number != 0)
             .then(|| u8::try_from(SIGNAL_EXIT_BASE + number).expect("130 and 143 fit in a u8"))
     }
 
     /// Returns whether a signal has been received.
     pub(crate) fn received(&self) -> bool {
-        self.received.load(Ordering::Relaxed)
+        self.number.load(Ordering::Relaxed) != 0
     }
 }
