@@ -4,11 +4,11 @@ use std::time::Duration;
 
 use clap::Args;
 use squall::internal::guard;
-use squall::internal::seed::{self, Seed};
 use squall_report::why::ExplainTarget;
+use squall_sweep::RunRecord;
 
 use crate::input::find;
-use crate::printing::output::Format;
+use crate::printing::output::{self, CommandError, Format};
 
 /// The `--format` flag.
 #[derive(Clone, Copy, Debug, Args)]
@@ -27,6 +27,16 @@ pub(crate) struct OutputArgs {
     /// Print only the result.
     #[arg(short, long)]
     pub(crate) quiet: bool,
+}
+
+impl OutputArgs {
+    /// Prints a command's result as `text` or as its `record`, whichever `--format` selects.
+    pub(crate) fn print(self, text: &str, record: &RunRecord) -> Result<(), CommandError> {
+        match self.result.format {
+            Format::Human => output::print_result(text),
+            Format::Json => output::print_result(&record.to_line()),
+        }
+    }
 }
 
 /// The flag that selects one of a run's violations.
@@ -55,28 +65,12 @@ pub(crate) struct DetailArgs {
     pub(crate) verbose: bool,
 }
 
-/// The `--seed` flag.
-#[derive(Clone, Copy, Debug, Args)]
-pub(crate) struct SeedArgs {
-    /// The seed: a decimal or 0x-prefixed number, a git hash, or `git` for the hash of HEAD.
-    /// Defaults to a random seed, which is printed.
-    #[arg(long, value_parser = seed::parse, allow_negative_numbers = true)]
-    pub(crate) seed: Option<Seed>,
-}
-
-/// The `--set` flag.
-#[derive(Clone, Debug, Args)]
-pub(crate) struct SetArgs {
-    /// Override a scenario key, such as limits.duration=20s. Can be repeated.
-    #[arg(long, value_name = "KEY=VALUE", value_parser = find::parse_override)]
-    pub(crate) set: Vec<(String, String)>,
-}
-
 /// Flags that override parts of the scenario.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct OverrideArgs {
-    #[command(flatten)]
-    keys: SetArgs,
+    /// Override a scenario key, such as limits.duration=20s. Can be repeated.
+    #[arg(long, value_name = "KEY=VALUE", value_parser = find::parse_override)]
+    set: Vec<(String, String)>,
     /// Inject a bug into every node (see `squall list bugs`). Short for --set inject-bug=ID.
     #[arg(long, value_name = "ID")]
     inject_bug: Option<String>,
@@ -92,7 +86,7 @@ impl OverrideArgs {
     pub(crate) fn to_pairs(&self) -> Vec<(String, String)> {
         let named = [("inject-bug", &self.inject_bug), ("sut", &self.sut)];
         let named = named.into_iter().filter_map(|(key, name)| Some((key.into(), name.clone()?)));
-        self.keys.set.iter().cloned().chain(named).collect()
+        self.set.iter().cloned().chain(named).collect()
     }
 }
 

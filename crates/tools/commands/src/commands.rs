@@ -30,7 +30,8 @@ use squall_trace::TestVerdict;
 
 use crate::args::parse_duration;
 use crate::context::Context;
-use crate::execution::{interrupt, status, supervisor};
+use crate::execution::status::{self, Scope};
+use crate::execution::{interrupt, supervisor};
 use crate::exit;
 use crate::input::registry::Systems;
 use crate::input::trust;
@@ -62,7 +63,7 @@ pub(crate) struct Args {
     command: Command,
     /// The subcommand's `--color`, or the default if it has no such flag.
     #[arg(skip = Color::Auto)]
-    color: Color,
+    pub(super) color: Color,
     /// The subcommand's `--hang-limit`, or the default if it has no such flag.
     #[arg(skip = parse_duration(DEFAULT_HANG_LIMIT).expect("the default is a duration"))]
     pub(super) hang_limit: Duration,
@@ -310,14 +311,14 @@ fn prepare(command: &Command) -> Result<(), CommandError> {
         // These commands handle signals themselves in order to shut down cleanly, and draw their
         // own progress.
         Command::Sweep { command: None, .. } => {
-            status::set_scope(status::Scope::Trials);
+            status::set_scope(Scope::Trials);
             progress::end();
         }
         Command::Shrink(_) => {
-            interrupt::install_trial_handler().map_err(CommandError::environment)?;
+            interrupt::install_handler(Scope::Trials).map_err(CommandError::environment)?;
             progress::end();
         }
-        _ => interrupt::install_handler().map_err(CommandError::environment)?,
+        _ => interrupt::install_handler(Scope::AllRuns).map_err(CommandError::environment)?,
     }
 
     squall::internal::recording::check_own_directory().map_err(CommandError::bad_input)?;
@@ -352,28 +353,32 @@ pub(crate) fn dispatch(args: Args, systems: Systems) -> ExitCode {
 /// Calls the implementation of a subcommand, and returns its exit code.
 fn perform(command: Command, context: &Context) -> Result<u8, CommandError> {
     match command {
-        Command::Run(args) => run::run(&args, context),
-        Command::Replay(args) => replay::replay(&args, context),
-        Command::Shrink(args) => shrink::shrink(&args, context),
-        Command::Inspect(args) => inspect::inspect(&args, context),
-        Command::Report(args) => report::report(&args, context),
-        Command::Corpus(args) => corpus::corpus(&args, context),
-        Command::Init(args) => init::init(args, context),
-        Command::Conformance(args) => conformance::conformance(&args, context),
-        Command::Check(args) => check::check(&args, context),
-        Command::Export(args) => export::export(&args, context),
-        Command::List { what } => list::list(what, context),
-        Command::Schema { what } => list::schema(what, context),
-        Command::Explain { code } => explain::explain(&code, context),
-        Command::Completions { shell } => completions::completions(&Args::command(), shell),
+        // These commands choose their exit code, usually from a verdict.
+        Command::Run(args) => return run::run(&args, context),
+        Command::Replay(args) => return replay::replay(&args, context),
+        Command::Shrink(args) => return shrink::shrink(&args, context),
+        Command::Corpus(args) => return corpus::corpus(&args, context),
+        Command::Conformance(args) => return conformance::conformance(&args, context),
+        Command::Check(args) => return check::check(&args, context),
         Command::Sweep { command, args } => match command {
-            None => sweep::sweep(&args, context),
-            Some(SweepCommand::Manifest(args)) => sweep::manifest(&args, context),
-            Some(SweepCommand::Merge(args)) => sweep::merge(&args, context.color),
+            None => return sweep::sweep(&args, context),
+            Some(SweepCommand::Merge(args)) => return sweep::merge(&args, context.color),
+            Some(SweepCommand::Manifest(args)) => sweep::manifest(&args, context)?,
         },
-        Command::Worker => worker::worker(context),
-        Command::Hash(args) => hash::print_hashes(&args, context),
+
+        // The others either do their work or return an error.
+        Command::Inspect(args) => inspect::inspect(&args, context)?,
+        Command::Report(args) => report::report(&args, context)?,
+        Command::Init(args) => init::init(args, context)?,
+        Command::Export(args) => export::export(&args, context)?,
+        Command::List { what } => list::list(what, context)?,
+        Command::Schema { what } => list::schema(what, context)?,
+        Command::Explain { code } => explain::explain(&code, context)?,
+        Command::Completions { shell } => completions::completions(&Args::command(), shell)?,
+        Command::Worker => worker::worker(context)?,
+        Command::Hash(args) => hash::print_hashes(&args, context)?,
     }
+    Ok(exit::PASS)
 }
 
 #[cfg(test)]

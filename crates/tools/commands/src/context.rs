@@ -27,7 +27,7 @@ impl Context {
 impl Context {
     /// Creates the context of a binary that only includes the demo system.
     pub(crate) fn for_test() -> Self {
-        let systems = Systems::new(vec![squall::demo::sut()], Duration::MAX);
+        let systems = Systems::new(vec![squall::demo::sut()], Duration::MAX, Color::Never);
         Context { systems, color: Color::Never, hang_limit: Duration::MAX }
     }
 }

@@ -42,7 +42,7 @@ use printing::invocation;
 /// Panics if `systems` is empty, or if two systems have the same name.
 pub fn main(systems: impl Into<Vec<Sut>>) -> ExitCode {
     let args = commands::Args::from_process();
-    let systems = Systems::new(systems.into(), args.hang_limit);
+    let systems = Systems::new(systems.into(), args.hang_limit, args.color);
     if let Some(command) = systems.default_sut().command() {
         invocation::set_command_name(command);
     }

@@ -420,12 +420,6 @@ impl SweepSummary {
         self.scenarios.iter().map(|scenario| scenario.invalid).sum()
     }
 
-    /// Returns the groups that should have a trace: each new one, and one for each known failure.
-    #[must_use]
-    pub fn groups_to_trace(&self) -> Vec<&FailureGroup> {
-        groups_to_trace(&self.signatures)
-    }
-
     /// Returns the command that explains the first violation in `trace`.
     pub(crate) fn inspect_command(&self, trace: &str) -> String {
         format!("{} inspect {} --why", self.program, squall_trace::text::shell_quote(trace))
@@ -462,8 +456,10 @@ impl SweepSummary {
     }
 }
 
-/// Returns each new group and the first group of each known failure, if its run can be repeated.
-pub(crate) fn groups_to_trace(groups: &[FailureGroup]) -> Vec<&FailureGroup> {
+/// Returns the `groups` that should have a trace: each new one and the first of each known failure, if
+/// its run can be repeated.
+#[must_use]
+pub fn groups_to_trace(groups: &[FailureGroup]) -> Vec<&FailureGroup> {
     let mut known = BTreeSet::new();
     let wanted = groups.iter().filter(|group| match &group.status {
         Status::New => true,

@@ -19,7 +19,7 @@ use crate::context::Context;
 use crate::input::history::{self, CheckResult, HistoryArgs, HistoryVerdict};
 use crate::input::{signatures, traces};
 use crate::printing::format;
-use crate::printing::output::{self, CommandError, Format, Style};
+use crate::printing::output::{self, Color, CommandError};
 
 /// Arguments of `squall check`.
 #[derive(Debug, Args)]
@@ -43,7 +43,7 @@ pub(crate) fn check(args: &CheckArgs, context: &Context) -> Result<u8, CommandEr
 
     let started = Instant::now();
     if !args.output.quiet {
-        output::eprint_line(&banner(&path, &found, context.color.on_stderr()));
+        output::eprint_line(&banner(&path, &found, context.color));
     }
     history::print_warnings(&found);
 
@@ -72,12 +72,9 @@ pub(crate) fn check(args: &CheckArgs, context: &Context) -> Result<u8, CommandEr
 
     let result =
         CheckResult { path: &path, input: &found, explained, violations, wall: started.elapsed() };
-    let text = match args.output.result.format {
-        Format::Human => result.to_text(context.color.on_stdout()),
-        Format::Json => result.to_record().to_line(),
-    };
-    output::print_result(&text)?;
-    Ok(result.to_record().verdict.exit_code())
+    let record = result.to_record();
+    args.output.print(&result.to_text(context.color.on_stdout()), &record)?;
+    Ok(record.verdict.exit_code())
 }
 
 /// The result of applying all checks to the events of a trace.
@@ -189,8 +186,7 @@ fn with_run_verdict(
 }
 
 /// Returns the line printed before the check starts, with the detected format, model and size.
-fn banner(path: &Path, found: &ImportedHistory, color: bool) -> String {
-    let label = output::label("check", Style::Plain, color);
+fn banner(path: &Path, found: &ImportedHistory, color: Color) -> String {
     let format = found.format.name();
     let model = found.model.name();
     let keyed = match (found.format.keys_are_optional(), found.keyed) {
@@ -204,5 +200,5 @@ fn banner(path: &Path, found: &ImportedHistory, color: bool) -> String {
         path.display(),
         history::describe_history_size(found)
     );
-    format!("{label}  {}", format::wrap_after_label(&about))
+    output::status_line("check", &format::wrap_after_label(&about), color)
 }

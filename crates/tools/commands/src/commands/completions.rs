@@ -3,7 +3,6 @@
 use clap::Command;
 use clap_complete::Shell;
 
-use crate::exit;
 use crate::printing::invocation;
 use crate::printing::output::{self, CommandError};
 
@@ -14,7 +13,7 @@ fn without_hidden_commands(squall: &Command) -> Command {
 }
 
 /// Runs `squall completions`. The script is generated for the name that this binary was invoked as.
-pub(crate) fn completions(squall: &Command, shell: Shell) -> Result<u8, CommandError> {
+pub(crate) fn completions(squall: &Command, shell: Shell) -> Result<(), CommandError> {
     let mut text = Vec::new();
     clap_complete::generate(
         shell,
@@ -22,6 +21,5 @@ pub(crate) fn completions(squall: &Command, shell: Shell) -> Result<u8, CommandE
         invocation::executable_name(),
         &mut text,
     );
-    output::print_raw(&String::from_utf8_lossy(&text))?;
-    Ok(exit::PASS)
+    output::print_raw(&String::from_utf8_lossy(&text))
 }

@@ -32,9 +32,8 @@ const EXIT_READINGS: &str = "\nFor a server, this is usually a bug, even after a
     every exit. Set `log.fatal` to a pattern for the lines that give the reason.\n";
 
 /// Runs `squall explain`.
-pub(crate) fn explain(word: &str, context: &Context) -> Result<u8, CommandError> {
-    output::print_result(&format::wrap_lines(&explanation(word, context)?))?;
-    Ok(exit::PASS)
+pub(crate) fn explain(word: &str, context: &Context) -> Result<(), CommandError> {
+    output::print_result(&format::wrap_lines(&explanation(word, context)?))
 }
 
 fn explanation(word: &str, context: &Context) -> Result<String, CommandError> {

@@ -9,10 +9,9 @@ use squall_history::formats::{FormatHints, HistoryFormat as FileFormat};
 use squall_history::{History, formats};
 
 use crate::context::Context;
-use crate::exit;
 use crate::input::{history, traces};
 use crate::printing::format;
-use crate::printing::output::{self, Color, CommandError, Style};
+use crate::printing::output::{self, Color, CommandError};
 use crate::storage::{destination, saved_runs};
 
 /// Arguments of `squall export`.
@@ -46,10 +45,10 @@ pub(crate) enum ExportFormat {
 }
 
 /// Runs `squall export`.
-pub(crate) fn export(args: &ExportArgs, context: &Context) -> Result<u8, CommandError> {
+pub(crate) fn export(args: &ExportArgs, context: &Context) -> Result<(), CommandError> {
     let input =
         if args.target == "-" { PathBuf::from("-") } else { saved_runs::resolve(&args.target)? };
-    destination::prepare_output_path(&[args.out.as_deref()], &[Some(&input)])?;
+    destination::prepare_output_path(&[args.out.as_deref()], &[input])?;
 
     match args.to {
         ExportFormat::JepsenEdn => export_history(args, formats::write_jepsen_edn, context),
@@ -64,7 +63,7 @@ fn export_history(
     args: &ExportArgs,
     write: fn(&History, &mut dyn Write) -> io::Result<()>,
     context: &Context,
-) -> Result<u8, CommandError> {
+) -> Result<(), CommandError> {
     let (path, bytes) = history::read(&args.target)?;
     let bytes = traces::expand_case(&path, bytes, context)?;
     let hints = FormatHints { format: args.from, ..FormatHints::default() };
@@ -79,7 +78,7 @@ fn export_history(
 }
 
 /// Exports the events of a trace for Perfetto.
-fn export_perfetto(args: &ExportArgs, context: &Context) -> Result<u8, CommandError> {
+fn export_perfetto(args: &ExportArgs, context: &Context) -> Result<(), CommandError> {
     let events = traces::read_events(&saved_runs::resolve(&args.target)?, context)?;
     let count = format::format_count(events.len() as u64, "event", "events");
     write_export(args, &count, &|out| squall_report::write_perfetto(&events, out), context.color)
@@ -90,13 +89,13 @@ fn write_export(
     count: &str,
     write: &dyn Fn(&mut dyn Write) -> io::Result<()>,
     color: Color,
-) -> Result<u8, CommandError> {
+) -> Result<(), CommandError> {
     let file = args.out.as_deref().unwrap_or(Path::new("-"));
     saved_runs::write_atomically(file, |out| write(out))?;
 
     if !destination::is_stdio(file) {
-        let label = output::label("export", Style::Plain, color.on_stderr());
-        output::eprint_line(&format!("{label}  {count} to {}", file.display()));
+        let text = format!("{count} to {}", file.display());
+        output::eprint_line(&output::status_line("export", &text, color));
     }
-    Ok(exit::PASS)
+    Ok(())
 }

@@ -3,7 +3,6 @@
 use clap::Args as ClapArgs;
 
 use crate::context::Context;
-use crate::exit;
 use crate::input::find;
 use crate::printing::output::{self, CommandError};
 
@@ -23,11 +22,11 @@ fn parse_seeds(text: &str) -> Result<(u64, u64), String> {
 }
 
 /// Prints each seed and the hash of its run.
-pub(crate) fn print_hashes(args: &HashArgs, context: &Context) -> Result<u8, CommandError> {
+pub(crate) fn print_hashes(args: &HashArgs, context: &Context) -> Result<(), CommandError> {
     let loaded = find::load_scenario(&args.scenario, &[], context)?;
     for seed in args.seeds.0..args.seeds.1 {
         let report = loaded.plan(seed, &[]).run_to_verdict();
         output::print_result(&format!("{seed} {:016x}\n", report.hash))?;
     }
-    Ok(exit::PASS)
+    Ok(())
 }

@@ -28,7 +28,6 @@ use clap::{ArgGroup, Args, ValueEnum};
 use squall_system::OptionSpec;
 
 use crate::context::Context;
-use crate::exit;
 use crate::printing::output::{self, CommandError};
 use crate::printing::{format, invocation};
 use header::Syntax;
@@ -218,7 +217,7 @@ const PYTHON: Usage = Usage {
 };
 
 /// Runs `squall init`.
-pub(crate) fn init(args: InitArgs, context: &Context) -> Result<u8, CommandError> {
+pub(crate) fn init(args: InitArgs, context: &Context) -> Result<(), CommandError> {
     let args = prompt_if_interactive(args)?;
     let template = args.template();
     let squall = args.squall.as_deref();
@@ -229,8 +228,7 @@ pub(crate) fn init(args: InitArgs, context: &Context) -> Result<u8, CommandError
     };
 
     if let Some(library) = args.observe {
-        output::print_result(&observe::set_up(library, directory, squall, context.color)?)?;
-        return Ok(exit::PASS);
+        return output::print_result(&observe::set_up(library, directory, squall, context.color)?);
     }
 
     let mut parts =
@@ -265,8 +263,7 @@ pub(crate) fn init(args: InitArgs, context: &Context) -> Result<u8, CommandError
         text.push_str(&next_steps(template, directory, squall));
         text.extend(ci_hint(template, squall));
     }
-    output::print_result(&text)?;
-    Ok(exit::PASS)
+    output::print_result(&text)
 }
 
 /// Returns the command that upgrades a project, if it is run in the project's directory.

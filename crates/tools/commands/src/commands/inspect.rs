@@ -17,7 +17,6 @@ use squall_trace::{Checkpoint, Event, EventKind, Query, Status, UnknownLine};
 
 use crate::context::Context;
 use crate::execution::logs;
-use crate::exit;
 use crate::input::find;
 use crate::input::traces::{self, TraceLines};
 use crate::printing::output::{self, CommandError, Format};
@@ -83,8 +82,8 @@ const CHUNK_BYTES: usize = 1 << 16;
 /// The minimum width of the column of sequence numbers.
 const SEQ_WIDTH: usize = 5;
 
-/// Runs `squall inspect` and returns its exit code.
-pub(crate) fn inspect(args: &InspectArgs, context: &Context) -> Result<u8, CommandError> {
+/// Runs `squall inspect`.
+pub(crate) fn inspect(args: &InspectArgs, context: &Context) -> Result<(), CommandError> {
     // Validate the arguments first, because reading a large trace is slow.
     let query =
         Query::parse(args.query.as_deref().unwrap_or("")).map_err(CommandError::bad_input)?;
@@ -160,7 +159,7 @@ pub(crate) fn inspect(args: &InspectArgs, context: &Context) -> Result<u8, Comma
         }
     }
 
-    Ok(exit::PASS)
+    Ok(())
 }
 
 /// Lists a violation and the events that prove it, for a trace that is too large to explain.
@@ -169,7 +168,7 @@ fn list_evidence(
     target: &ExplainTarget,
     args: &InspectArgs,
     context: &Context,
-) -> Result<u8, CommandError> {
+) -> Result<(), CommandError> {
     let violations = traces::read_violations(path, context)?;
     let (shown, violation) =
         why::find_violation(&violations, target).map_err(CommandError::bad_input)?;
@@ -188,7 +187,7 @@ fn list_evidence(
         format::quote_path(path),
         last.saturating_sub(PRECEDING_EVENTS),
     ));
-    Ok(exit::PASS)
+    Ok(())
 }
 
 /// Lists the signatures of a run other than the one that `target` selects, if it selects one.

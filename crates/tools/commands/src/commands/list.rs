@@ -9,7 +9,6 @@ use squall_scenario::{case_schema, format_schema, scenario_schema};
 use squall_trace::{CoveragePoint, EventKind};
 
 use crate::context::Context;
-use crate::exit;
 use crate::input::find;
 use crate::input::registry::Systems;
 use crate::printing::output::{self, CommandError};
@@ -60,10 +59,9 @@ pub(crate) enum SchemaFormat {
 }
 
 /// Runs `squall list`.
-pub(crate) fn list(what: Option<ListTopic>, context: &Context) -> Result<u8, CommandError> {
+pub(crate) fn list(what: Option<ListTopic>, context: &Context) -> Result<(), CommandError> {
     let Some(what) = what else {
-        output::print_result(&topics())?;
-        return Ok(exit::PASS);
+        return output::print_result(&topics());
     };
 
     let text = match what {
@@ -84,8 +82,7 @@ pub(crate) fn list(what: Option<ListTopic>, context: &Context) -> Result<u8, Com
             rows(context.systems.included().iter().map(|sut| (sut.name(), sut.version())))
         }
     };
-    output::print_listing(&text)?;
-    Ok(exit::PASS)
+    output::print_listing(&text)
 }
 
 fn topics() -> String {
@@ -245,7 +242,7 @@ fn scenarios(context: &Context) -> String {
 }
 
 /// Runs `squall schema`.
-pub(crate) fn schema(what: SchemaFormat, context: &Context) -> Result<u8, CommandError> {
+pub(crate) fn schema(what: SchemaFormat, context: &Context) -> Result<(), CommandError> {
     let options = context.systems.declared_options();
     let text = match what {
         SchemaFormat::Scenario => format_schema(&scenario_schema(options)),
@@ -257,6 +254,5 @@ pub(crate) fn schema(what: SchemaFormat, context: &Context) -> Result<u8, Comman
         SchemaFormat::Server => format!("{:#}\n", squall_server::description_schema()),
     };
 
-    output::print_listing(&text)?;
-    Ok(exit::PASS)
+    output::print_listing(&text)
 }

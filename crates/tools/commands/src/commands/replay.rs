@@ -28,7 +28,7 @@ use squall_simulator::operator::{Moment, OPERATOR};
 use squall_sweep::RunRecord;
 use squall_sweep::workers::protocol::Job;
 use squall_system::NodeId;
-use squall_trace::{Event, TestVerdict, Verdict};
+use squall_trace::{BuildInfo, Event, TestVerdict, Verdict};
 
 use self::server::Stop;
 use crate::args::{GuardArgs, OutputArgs};
@@ -42,7 +42,7 @@ use crate::input::find;
 use crate::input::known_failures::KnownFailureArgs;
 use crate::input::registry::server::keeping_data;
 use crate::input::traces::{self, RecordedRun, ReplayResult};
-use crate::printing::output::{self, Color, CommandError, Format, Style, detail};
+use crate::printing::output::{self, Color, CommandError, detail};
 use crate::printing::{format, invocation};
 use crate::storage::saved_runs;
 
@@ -143,10 +143,10 @@ impl ReplayArgs {
     /// Prints the opening status line, unless `--quiet` was given.
     fn announce(&self, run: &PlannedRun, more: &str, color: Color) {
         if !self.output.quiet {
-            let label = output::label("replay", Style::Plain, color.on_stderr());
             let more = format::one_line(more);
             let about = format!("{}  seed {}  {more}", run.plan.scenario.name, run.plan.seed);
-            output::eprint_line(&format!("{label}  {}", format::header(&about, &run.sut)));
+            let header = format::header(&about, &run.sut);
+            output::eprint_line(&output::status_line("replay", &header, color));
         }
     }
 }
@@ -263,10 +263,7 @@ fn print_replay(
         text.extend(advice.iter().map(|line| format!("  {line}\n")));
     }
 
-    output::print_result(&match args.output.result.format {
-        Format::Human => text,
-        Format::Json => json.to_line(),
-    })
+    args.output.print(&text, &json)
 }
 
 /// Verifies the `case` for a trace's failure, with the user's `known_failures`.
@@ -335,18 +332,15 @@ impl ReplayResult<'_> {
         let changed = format!("first difference at event {} (sim {time})", difference.seq);
         let [old, new] = difference.excerpts();
         let evidence = format!("{}{}{inputs}", detail("recorded", old), detail("now", new));
-        if let Some(result) = verified {
-            let head = describe_verification(was, result);
-            return format::wrap_lines(&format!("{label}  {head}\n          {changed}\n"))
-                + &evidence;
-        }
 
-        if verdict == TestVerdict::Nondeterministic {
+        if verdict == TestVerdict::Nondeterministic && verified.is_none() {
             let head = record::format_divergence(difference, color);
             return format!("{head}          the verdict was {was} and is now {now}\n{inputs}");
         }
 
-        let head = if tally.not_reproduced == 0 {
+        let head = if let Some(result) = verified {
+            describe_verification(was, result)
+        } else if tally.not_reproduced == 0 {
             format!("{now}  the events differ, and the run still fails")
         } else if was == now {
             format!("the events differ, and the verdict is still {now}")
@@ -361,16 +355,8 @@ impl ReplayResult<'_> {
 fn describe_build_change(recorded: &RecordedRun) -> Option<String> {
     let then = &recorded.header.build;
     let now = recording::build_info(&recorded.run.sut);
-    let parts = |build: &squall_trace::BuildInfo| {
-        let squall_trace::BuildInfo {
-            squall,
-            profile,
-            system,
-            system_version,
-            target,
-            rustc,
-            lock,
-        } = build;
+    let parts = |build: &BuildInfo| {
+        let BuildInfo { squall, profile, system, system_version, target, rustc, lock } = build;
         [
             format!("squall {squall} {profile}"),
             format!("{system} {system_version}"),

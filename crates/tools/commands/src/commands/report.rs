@@ -12,7 +12,6 @@ use squall_system::diagnostics::LogFilter;
 use crate::args::ViolationArgs;
 use crate::context::Context;
 use crate::execution::{logs, record};
-use crate::exit;
 use crate::input::history::{self, HistoryArgs, HistoryVerdict};
 use crate::input::registry::Systems;
 use crate::printing::output::{self, CommandError};
@@ -40,7 +39,7 @@ pub(crate) struct ReportArgs {
 }
 
 /// Runs `squall report` and prints the path of the report.
-pub(crate) fn report(args: &ReportArgs, context: &Context) -> Result<u8, CommandError> {
+pub(crate) fn report(args: &ReportArgs, context: &Context) -> Result<(), CommandError> {
     let hints = args.history.hints(&context.systems)?;
     let (path, bytes) = history::read_within(&args.target, &args.history)?;
 
@@ -68,13 +67,13 @@ pub(crate) fn report(args: &ReportArgs, context: &Context) -> Result<u8, Command
         false => PathBuf::from(html::PAGE),
     };
     let file = args.out.as_ref().unwrap_or(&sibling);
-    destination::prepare_output_path(&[Some(file)], &[Some(&path)])?;
+    destination::prepare_output_path(&[Some(file)], &[&path])?;
 
     saved_runs::write_atomically(file, |out| squall_report::write_report(&subject, out))?;
     if !destination::is_stdio(file) {
         output::print_result(&format!("{}\n", file.display()))?;
     }
-    Ok(exit::PASS)
+    Ok(())
 }
 
 /// Checks a history, and finds the linearization points to draw.

@@ -23,7 +23,7 @@ use clap::Args as ClapArgs;
 use squall::internal::lookup;
 use squall::internal::planned_run::PlannedRun;
 use squall::internal::recording::{BufferedRun, FailureSummary};
-use squall::internal::seed::Seed;
+use squall::internal::seed::{self, Seed};
 use squall::internal::verification;
 use squall_scenario::{Case, Requirement};
 use squall_simulator::RunReport;
@@ -31,7 +31,7 @@ use squall_sweep::Divergence;
 use squall_trace::account::{Note, NoteKind};
 use squall_trace::{InconclusiveCause, Tally, TestVerdict, Verdict};
 
-use crate::args::{DetailArgs, OutputArgs, OverrideArgs, SeedArgs};
+use crate::args::{DetailArgs, OutputArgs, OverrideArgs};
 use crate::context::Context;
 use crate::execution::logs::{self, LogArgs};
 use crate::execution::signals::Signals;
@@ -40,7 +40,7 @@ use crate::input::find::LoadedScenario;
 use crate::input::known_failures::KnownFailureArgs;
 use crate::input::registry::server::{recall_failures, trial_notes};
 use crate::input::{find, project, trust};
-use crate::printing::output::{self, Color, CommandError, Format, Style};
+use crate::printing::output::{self, Color, CommandError, Format};
 use crate::printing::{dry_run, format, invocation, progress};
 use crate::storage::failures::{SavedFailure, UnsavedTrace};
 use crate::storage::{destination, saved_runs};
@@ -53,8 +53,10 @@ pub(crate) struct RunArgs {
     /// A scenario name (see `squall list scenarios`), a scenario file or a case file.
     #[arg(value_name = "SCENARIO")]
     scenario: String,
-    #[command(flatten)]
-    seed: SeedArgs,
+    /// The seed: a decimal or 0x-prefixed number, a git hash, or `git` for the hash of HEAD.
+    /// Defaults to a random seed, which is printed.
+    #[arg(long, value_parser = seed::parse, allow_negative_numbers = true)]
+    seed: Option<Seed>,
     #[command(flatten)]
     overrides: OverrideArgs,
     #[command(flatten)]
@@ -138,12 +140,12 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
     // Load the scenario, and plan the run for one seed.
     let overrides = args.overrides();
     let loaded = load_scenario(args, context)?;
-    let seed = loaded.choose_seed(args.seed.seed);
+    let seed = loaded.choose_seed(args.seed);
     let mut run = loaded.plan(seed.value, &overrides);
 
     // Make sure that the trace won't overwrite the scenario, and announce the run.
     let input = lookup::path_of(&args.scenario);
-    destination::prepare_output_path(&[args.trace_path()], &[input.as_deref()])?;
+    destination::prepare_output_path(&[args.trace_path()], input.as_slice())?;
     if !args.output.quiet {
         let text = banner(&run, seed, loaded.is_built_in, args.detail.verbose, context.color);
         output::eprint_line(&text);
@@ -154,7 +156,7 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
     if let Some(sut) = context.systems.measured_server(&run.plan.scenario, Arc::clone(&cost))? {
         run.sut = sut;
     }
-    let server = context.systems.server(&run.plan.scenario, context.color)?;
+    let server = context.systems.server(&run.plan.scenario)?;
     let remarks = server.map_or(Vec::new(), |server| trial_notes(&server, &run.plan.scenario));
 
     // A case's expected verdict only applies to its own seed and settings.
@@ -194,7 +196,7 @@ fn print_plan(args: &RunArgs, context: &Context) -> Result<u8, CommandError> {
     trust::begin_dry_run();
 
     let loaded = load_scenario(args, context)?;
-    let seed = loaded.choose_seed(args.seed.seed);
+    let seed = loaded.choose_seed(args.seed);
     dry_run::print_dry_run(args.output.result.format, &loaded.plan(seed.value, &args.overrides()))
 }
 
@@ -208,7 +210,7 @@ fn load_scenario(args: &RunArgs, context: &Context) -> Result<LoadedScenario, Co
     loaded.scenario.add_other_bugs(known_failures);
 
     // Squall tries out a server binary before its first use. Remind the user of any failures it saw.
-    if let Some(server) = context.systems.server(&loaded.scenario, context.color)? {
+    if let Some(server) = context.systems.server(&loaded.scenario)? {
         for note in recall_failures(&server) {
             output::eprint_line(&format!("note: trial: {note}"));
         }
@@ -234,7 +236,7 @@ fn run_and_record<'a>(
 
     // Save the trace of a run that went wrong, and explain any failure.
     let reproduce = invocation::reproduce_command(&args.scenario, run.plan.seed, &run.overrides)
-        + &squall_sweep::text::format_known_failures_flag(args.known_failures.path());
+        + &args.known_failures.to_flag();
     let saved = gather_evidence(args.trace_output(), run, &report, recorded, &reproduce);
 
     // Only a failure is verified. If a rerun to record it has differed, the answer is already known.
@@ -450,7 +452,7 @@ fn banner(
     let scenario = &run.plan.scenario;
     let origin = if is_built_in { " (built in)" } else { "" };
     let about = format!("{}{origin}  seed {seed}", scenario.name);
-    let mut lines = vec![banner_line("run", &format::header(&about, &run.sut), color)];
+    let mut lines = vec![output::status_line("run", &format::header(&about, &run.sut), color)];
 
     if is_verbose {
         let size = format!(
@@ -459,20 +461,16 @@ fn banner(
             format::format_count(scenario.cluster.clients, "client", "clients"),
             squall_trace::text::format_time(scenario.limits.duration),
         );
-        lines.push(banner_line("cluster", &size, color));
+        lines.push(output::status_line("cluster", &size, color));
 
         let sampled = format::format_sampled_settings(&run.plan).join("\n          ");
         if !sampled.is_empty() {
-            lines.push(banner_line("sampled", &sampled, color));
+            lines.push(output::status_line("sampled", &sampled, color));
         }
         if let Some(values) = format::format_setting_values(run) {
-            lines.push(banner_line("settings", &format::wrap_after_label(&values), color));
+            lines.push(output::status_line("settings", &format::wrap_after_label(&values), color));
         }
     }
 
     lines.join("\n")
-}
-
-fn banner_line(label: &str, text: &str, color: Color) -> String {
-    format!("{}  {text}", output::label(label, Style::Plain, color.on_stderr()))
 }

@@ -11,7 +11,7 @@ use crate::context::Context;
 use crate::execution::shrinking::{self, ShrinkLimits};
 use crate::execution::signals::Signals;
 use crate::exit;
-use crate::printing::output::{self, CommandError, Format};
+use crate::printing::output::CommandError;
 use crate::storage::{destination, saved_runs};
 
 /// Arguments of `squall shrink`.
@@ -46,23 +46,14 @@ pub(crate) fn shrink(args: &ShrinkArgs, context: &Context) -> Result<u8, Command
     let violation = args.selection.violation.as_ref();
     let path =
         args.out.clone().unwrap_or_else(|| shrinking::default_output_path(&source, violation));
-    destination::prepare_output_path(&[Some(&path)], &[Some(&source)])?;
+    destination::prepare_output_path(&[Some(&path)], &[&source])?;
 
     let quiet = args.output.quiet;
-    let result = shrinking::shrink_and_save(
-        &source,
-        violation,
-        path,
-        ShrinkLimits::new(args.max_events, args.budget),
-        &signals,
-        quiet,
-        context,
-    )?;
+    let limits = ShrinkLimits::new(args.max_events, args.budget);
+    let result =
+        shrinking::shrink_and_save(&source, violation, path, limits, &signals, quiet, context)?;
 
-    let text = match args.output.result.format {
-        Format::Human => shrinking::render_text(&result, context.color.on_stdout()),
-        Format::Json => shrinking::to_record(&result).to_line(),
-    };
-    output::print_result(&text)?;
+    let text = shrinking::render_text(&result, context.color.on_stdout());
+    args.output.print(&text, &shrinking::to_record(&result))?;
     Ok(signals.exit_code().unwrap_or(exit::PASS))
 }

@@ -36,7 +36,7 @@ use crate::execution::signals::Signals;
 use crate::execution::{chunks, status};
 use crate::input::find;
 use crate::printing::format;
-use crate::printing::output::{self, Color, CommandError, Format, Style};
+use crate::printing::output::{self, Color, CommandError, Format};
 use crate::storage::saved_runs;
 use crate::storage::sweep_store::{self, ResultsDir};
 use args::ShardArg;
@@ -167,11 +167,7 @@ fn load_manifest(
     args: &SweepArgs,
     context: &Context,
 ) -> Result<(SweepManifest, String), CommandError> {
-    let Some(path) = &args.manifest else {
-        let new = manifest::manifest(&args.what, context)?;
-        let description = new.describe();
-        return Ok((new.manifest, description));
-    };
+    let Some(path) = &args.manifest else { return manifest::manifest(&args.what, context) };
 
     let manifest = sweep_store::read_manifest_file(path)?;
     check_same_build(&manifest, context)?;
@@ -292,8 +288,7 @@ fn banner(
         about += &format!("  {jobs}  squall {}", manifest.squall);
     }
 
-    let label = output::label("sweep", Style::Plain, color.on_stderr());
-    format!("{label}  {}", format::wrap_after_label(&about))
+    output::status_line("sweep", &format::wrap_after_label(&about), color)
 }
 
 /// The destination for the results of each chunk (batch of seeds).
@@ -362,7 +357,7 @@ impl RecordSink {
     fn crash_record(&self, shard: Shard) -> CrashRecord {
         match self {
             RecordSink::Store(store) => CrashRecord::open(store.directory(), shard),
-            RecordSink::Stdout => CrashRecord::in_memory(),
+            RecordSink::Stdout => CrashRecord::default(),
         }
     }
 }

@@ -27,7 +27,7 @@ use crate::printing::output::CommandError;
 const EXIT_GRACE: Duration = Duration::from_secs(3);
 
 /// Serves requests until stdin is closed.
-pub(crate) fn worker(context: &Context) -> Result<u8, CommandError> {
+pub(crate) fn worker(context: &Context) -> Result<(), CommandError> {
     // The parent decides when its workers stop.
     let signals = Signals::record().map_err(CommandError::environment)?;
     trust::inherit();
@@ -66,7 +66,7 @@ pub(crate) fn worker(context: &Context) -> Result<u8, CommandError> {
         }
     }
 
-    Ok(exit::PASS)
+    Ok(())
 }
 
 fn rerun(header: &str, job: Job, context: &Context) -> Result<Reply, CommandError> {

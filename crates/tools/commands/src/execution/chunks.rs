@@ -64,12 +64,10 @@ thread_local! {
 /// Saves the message and location of a panic in Squall itself. Panics in the system under test are
 /// caught by the simulator.
 pub(crate) fn record_panic(panic: &std::panic::PanicHookInfo<'_>) {
-    let payload = panic.payload();
-    let message = payload.downcast_ref::<&str>().map(ToString::to_string);
-    let message = message.or_else(|| payload.downcast_ref::<String>().cloned()).unwrap_or_default();
+    let message = panic.payload_as_str().unwrap_or_default();
 
     let location = panic.location().map(|at| format!("{}:{}", at.file(), at.line()));
-    PANIC.set(format!("{} at {}", format::one_line(&message), location.unwrap_or_default()));
+    PANIC.set(format!("{} at {}", format::one_line(message), location.unwrap_or_default()));
 }
 
 /// A worker's connection to the sweep that it works for.

@@ -41,21 +41,13 @@ impl Drop for PartialFile {
     }
 }
 
-/// Installs the signal handlers and starts the thread that acts on them.
-pub(crate) fn install_handler() -> io::Result<()> {
-    status::set_scope(Scope::AllRuns);
+/// Installs the signal handlers and starts the thread that acts on them. With [`Scope::Trials`], it
+/// only acts during a server's trial, which has no results to save.
+pub(crate) fn install_handler(scope: Scope) -> io::Result<()> {
+    status::set_scope(scope);
     let mut signals = Signals::new([SIGINT, SIGTERM])?;
-    std::thread::spawn(move || signals.forever().next().map(exit_on_signal));
-    Ok(())
-}
-
-/// Installs handlers that only act during a server's trial, which has no results to save.
-pub(crate) fn install_trial_handler() -> io::Result<()> {
-    status::set_scope(Scope::Trials);
-    let mut signals = Signals::new([SIGINT, SIGTERM])?;
-    std::thread::spawn(move || {
-        signals.forever().find(|_| status::is_in_trial()).map(exit_on_signal)
-    });
+    let is_handled = move |_: &i32| scope == Scope::AllRuns || status::is_in_trial();
+    std::thread::spawn(move || signals.forever().find(is_handled).map(exit_on_signal));
     Ok(())
 }
 

@@ -149,8 +149,8 @@ struct FailingRun {
     plan: Plan,
     origin: Option<CaseOrigin>,
     origin_copy: Option<Scenario>,
-    /// The case that is being shrunk, if the run comes from one.
-    source_case: Option<Case>,
+    /// The full run of the case that is being shrunk, if the failure comes from a case that has one.
+    full_run: Option<Scenario>,
 }
 
 impl FailingRun {
@@ -251,11 +251,11 @@ pub(crate) fn shrink_and_save(
     let is_file = destination::is_replaceable(&path);
     let started = Instant::now();
     if !quiet {
-        let label = output::label("shrink", Style::Plain, context.color.on_stderr());
         let name = &failure.plan.scenario.name;
         let seed = failure.plan.seed;
         let about = format!("{name}  seed {seed}  {}", failure.signature);
-        output::eprint_line(&format!("{label}  {}", format::header(&about, &failure.sut)));
+        let header = format::header(&about, &failure.sut);
+        output::eprint_line(&output::status_line("shrink", &header, context.color));
     }
 
     let mut shrunk = search(&failure, is_file.then_some(&path), search_limits, signals, quiet)?;
@@ -445,11 +445,8 @@ fn failure_of_case(source: &Path, context: &Context) -> Result<FailingRun, Comma
     };
 
     let plan = run.sut.with_minimum_voters(&run.plan).into_owned();
-    let title = case.title.clone();
-    let origin = case.origin.clone();
-    let origin_copy = case.origin_copy.clone();
-    let source_case = Some(case);
-    Ok(FailingRun { title, signature, sut: run.sut, plan, origin, origin_copy, source_case })
+    let Case { title, origin, origin_copy, full_run, .. } = case;
+    Ok(FailingRun { title, signature, sut: run.sut, plan, origin, origin_copy, full_run })
 }
 
 fn failure_of_trace(source: &Path, context: &Context) -> Result<FailingRun, CommandError> {
@@ -465,7 +462,7 @@ fn failure_of_trace(source: &Path, context: &Context) -> Result<FailingRun, Comm
     };
 
     let title = Case::title_from(&footer.reason);
-    Ok(FailingRun { title, signature, sut, plan, origin, origin_copy, source_case: None })
+    Ok(FailingRun { title, signature, sut, plan, origin, origin_copy, full_run: None })
 }
 
 /// Converts an intermediate result of shrinking to a case. The case has not been rerun yet, so it
@@ -511,8 +508,7 @@ fn with_guards(mut case: Case, failure: &FailingRun) -> Case {
         Case::from_run(String::new(), Expectation::default(), scenario, (*seed, faults), recorded);
 
     // A case that was shrunk before has the better ones.
-    let source = failure.source_case.as_ref();
-    case.full_run = source.and_then(|source| source.full_run.clone()).or(Some(run.scenario));
+    case.full_run = failure.full_run.clone().or(Some(run.scenario));
     case.origin_copy.clone_from(&failure.origin_copy);
 
     // The case must remain small enough to be read back, even with a copy of its origin.

@@ -43,6 +43,11 @@ pub(crate) struct LoadedScenario {
 }
 
 impl LoadedScenario {
+    /// Creates a scenario of the user's own, which doesn't come from a case.
+    fn new(sut: Sut, scenario: Scenario) -> Self {
+        LoadedScenario { sut, scenario, case: None, is_built_in: false, is_custom: true }
+    }
+
     /// Returns the seed to run: the `requested` one, or else that of the case, or a random one.
     pub(crate) fn choose_seed(&self, requested: Option<Seed>) -> Seed {
         match (requested, &self.case) {
@@ -76,14 +81,8 @@ pub(crate) fn load_scenario(
 
     if squall_scenario::is_case_file(&file, &bytes) {
         let (case, run) = parse_case(&file, &bytes, overrides, context)?;
-        let scenario = case.scenario.clone();
-        return Ok(LoadedScenario {
-            sut: run.sut,
-            scenario,
-            case: Some(case),
-            is_built_in,
-            is_custom: true,
-        });
+        let loaded = LoadedScenario::new(run.sut, case.scenario.clone());
+        return Ok(LoadedScenario { case: Some(case), is_built_in, ..loaded });
     }
 
     if squall_server::is_description(&bytes) {
@@ -153,7 +152,7 @@ pub(crate) fn selected_server(
     let scenario =
         squall_scenario::parse_scenario("sut.toml", "about = 'Any scenario.'", &overrides)
             .map_err(|errors| CommandError::diagnostics(&errors, context.color))?;
-    context.systems.server(&scenario, context.color)
+    context.systems.server(&scenario)
 }
 
 /// Loads a basic test of the server that `overrides` select, or one of the runs of its trial. Returns
@@ -193,14 +192,9 @@ pub(crate) fn basic_test(
         let scenario = squall_scenario::parse_scenario(&file, &text, &general)
             .map_err(|errors| CommandError::diagnostics(&errors, context.color))?;
         server.check_scenario(&scenario).map_err(CommandError::bad_input)?;
-        let sut = context.systems.select(&scenario, context.color)?;
-        return Ok(Some(LoadedScenario {
-            sut,
-            scenario,
-            case: None,
-            is_built_in: true,
-            is_custom: false,
-        }));
+        let sut = context.systems.select(&scenario)?;
+        let loaded = LoadedScenario::new(sut, scenario);
+        return Ok(Some(LoadedScenario { is_built_in: true, is_custom: false, ..loaded }));
     }
 
     let loaded = parse(&file, text.as_bytes(), overrides, context)?;
@@ -232,13 +226,17 @@ pub(crate) fn parse(
     let mut scenario = squall_scenario::parse_scenario_bytes(file, bytes, overrides)
         .map_err(|errors| CommandError::diagnostics(&errors, context.color))?;
     let sut = select_system(file, bytes, overrides, &mut scenario, context)?;
-    validate_check_names(file, bytes, &scenario)?;
-    if let Some(server) = context.systems.server(&scenario, context.color)? {
+
+    // A misspelled signature in `[expect]` or in a known failure would otherwise be ignored silently.
+    let known = scenario.known_failures.iter().flat_map(|entry| &entry.signatures);
+    signatures::validate(scenario.expect.signatures.iter().chain(known), file, bytes)?;
+
+    if let Some(server) = context.systems.server(&scenario)? {
         server.add_themes(&mut scenario, overrides).map_err(CommandError::bad_input)?;
     }
 
     sut.complete_scenario(&mut scenario, false);
-    Ok(LoadedScenario { sut, scenario, case: None, is_built_in: false, is_custom: true })
+    Ok(LoadedScenario::new(sut, scenario))
 }
 
 /// Reads and validates a case file. Returns the case and its run.
@@ -276,7 +274,7 @@ pub(crate) fn parse_case(
     sut.complete_scenario(&mut case.scenario, true);
 
     // The guards run on the same system, so they need what it checks in any scenario.
-    let server = context.systems.server(&case.scenario, context.color)?;
+    let server = context.systems.server(&case.scenario)?;
     for guard in case.full_run.iter().chain(&case.origin_copy) {
         sut.validate(guard)?;
         if let Some(server) = &server {
@@ -312,8 +310,7 @@ pub(crate) fn recorded_run(
 
     locate_description(&mut plan.scenario, file);
     context.systems.name_recorded_system(&mut plan.scenario, &header.build.system).map_err(bad)?;
-    let (sut, server) =
-        context.systems.select_recorded(&plan.scenario, header.trial.as_ref(), context.color)?;
+    let (sut, server) = context.systems.select_recorded(&plan.scenario, header.trial.as_ref())?;
     Ok((PlannedRun { sut, plan, overrides: header.overrides.clone() }, server))
 }
 
@@ -324,11 +321,11 @@ pub(crate) fn manifest_scenario(
     context: &Context,
 ) -> Result<LoadedScenario, CommandError> {
     let mut scenario = planned.parse().map_err(CommandError::bad_input)?;
-    if let Some(server) = context.systems.server(&scenario, context.color)? {
+    if let Some(server) = context.systems.server(&scenario)? {
         server.add_themes(&mut scenario, &manifest.set).map_err(CommandError::bad_input)?;
     }
-    let sut = context.systems.select(&scenario, context.color)?;
-    Ok(LoadedScenario { sut, scenario, case: None, is_built_in: false, is_custom: true })
+    let sut = context.systems.select(&scenario)?;
+    Ok(LoadedScenario::new(sut, scenario))
 }
 
 /// Returns the system that a scenario or case file names, and checks that it can run the scenario.
@@ -341,7 +338,7 @@ fn select_system(
     context: &Context,
 ) -> Result<Sut, CommandError> {
     trust::choose_if_tracked(Path::new(file), bytes);
-    if let Some(server) = context.systems.server(scenario, context.color)? {
+    if let Some(server) = context.systems.server(scenario)? {
         server.check_scenario(scenario).map_err(CommandError::bad_input)?;
         server.add_tiers(scenario);
     }
@@ -350,7 +347,7 @@ fn select_system(
             "{file}: `cluster.tiers` needs a server binary (--sut server:FILE)"
         )));
     }
-    let sut = context.systems.select(scenario, context.color)?;
+    let sut = context.systems.select(scenario)?;
 
     // Reject misspelled settings, and overrides that this system would ignore.
     let contract = sut.contract(scenario);
@@ -366,13 +363,6 @@ fn select_system(
     )
     .map_err(|errors| CommandError::diagnostics(&errors, context.color))?;
     Ok(sut)
-}
-
-/// Checks that every signature in `[expect]` and in the known failures exists. A
-/// misspelled name would otherwise be ignored silently.
-fn validate_check_names(file: &str, bytes: &[u8], scenario: &Scenario) -> Result<(), CommandError> {
-    let known = scenario.known_failures.iter().flat_map(|entry| &entry.signatures);
-    signatures::validate(scenario.expect.signatures.iter().chain(known), file, bytes)
 }
 
 /// Returns whether the file at `path` is a case, judging by its name and its first 4 KiB.

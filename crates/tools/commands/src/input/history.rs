@@ -72,8 +72,7 @@ fn read_at_most(target: &str, bytes_max: u64) -> Result<(PathBuf, Vec<u8>), Comm
     // The file is only read once, so it may be a pipe, as in `check <(gunzip -c history.edn.gz)`.
     let is_direct = target == "-" || Path::new(target).metadata().is_ok_and(|file| !file.is_dir());
     let path = if is_direct { PathBuf::from(target) } else { saved_runs::resolve(target)? };
-    let unreadable =
-        |error| CommandError::bad_input(format!("cannot read {}: {error}", path.display()));
+    let unreadable = |error| CommandError::unreadable(&path, error);
 
     let limit = bytes_max + 1;
     if target == "-" {

@@ -9,7 +9,6 @@ use squall_scenario::{Case, KnownFailure};
 use crate::context::Context;
 use crate::execution::record;
 use crate::input::{find, signatures};
-use crate::printing::format;
 use crate::printing::output::CommandError;
 
 /// The flag that names a list of known failures.
@@ -27,8 +26,7 @@ impl KnownFailureArgs {
 
     /// Returns the flag with a leading space, for a suggested command, or an empty string without one.
     pub(crate) fn to_flag(&self) -> String {
-        let flag = |path| format!(" --known-failures {}", format::shell_quote(path));
-        self.path().map_or(String::new(), flag)
+        squall_sweep::text::format_known_failures_flag(self.path())
     }
 
     /// Reads and validates the list, which is empty without the flag.

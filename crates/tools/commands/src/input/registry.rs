@@ -16,7 +16,7 @@ use squall_system::{Model, OptionSpec};
 
 use crate::execution::{logs, supervisor};
 use crate::input::project;
-use crate::input::trust::{EXEC_PREFIX, SERVER_PREFIX, is_program};
+use crate::input::trust::{EXEC_PREFIX, SERVER_PREFIX};
 use crate::printing::output::{Color, CommandError};
 use crate::printing::progress;
 
@@ -41,11 +41,13 @@ pub(crate) struct Systems {
     has_recorded_server: Cell<bool>,
     /// The wall-clock time that a subprocess adapter may take to respond.
     hang_limit: Duration,
+    /// The use of color for the output of trials and for the errors in descriptions.
+    color: Color,
 }
 
 impl Systems {
     /// Panics if `included` is empty, or if two of its systems have the same name.
-    pub(crate) fn new(included: Vec<Sut>, hang_limit: Duration) -> Self {
+    pub(crate) fn new(included: Vec<Sut>, hang_limit: Duration, color: Color) -> Self {
         assert!(!included.is_empty(), "at least one system must be registered");
         for (index, sut) in included.iter().enumerate() {
             let is_new = included[..index].iter().all(|other| other.name() != sut.name());
@@ -61,6 +63,7 @@ impl Systems {
             trial_failures: RefCell::default(),
             has_recorded_server: Cell::new(false),
             hang_limit,
+            color,
         }
     }
 
@@ -120,33 +123,22 @@ impl Systems {
     }
 
     /// Returns the system that a scenario selects, after checking that the scenario is valid for it.
-    pub(crate) fn select(&self, scenario: &Scenario, color: Color) -> Result<Sut, CommandError> {
-        let sut = self.resolve(scenario, color)?;
+    pub(crate) fn select(&self, scenario: &Scenario) -> Result<Sut, CommandError> {
+        let sut = self.resolve(scenario)?;
         sut.validate(scenario)?;
         Ok(sut)
     }
 
     /// Returns the system that a scenario's `sut` key names, or else the default system.
-    fn resolve(&self, scenario: &Scenario, color: Color) -> Result<Sut, CommandError> {
+    fn resolve(&self, scenario: &Scenario) -> Result<Sut, CommandError> {
         let Some(name) = &scenario.sut else { return Ok(self.default_sut().clone()) };
-        if is_program(name) {
-            return self.resolve_program(name, scenario, color);
-        }
-        self.find(name).cloned().map_err(CommandError::bad_input)
-    }
-
-    /// Returns the server or the subprocess that the scenario's `sut` key, `name`, selects.
-    fn resolve_program(
-        &self,
-        name: &str,
-        scenario: &Scenario,
-        color: Color,
-    ) -> Result<Sut, CommandError> {
-        if let Some(server) = self.server(scenario, color)? {
+        if let Some(server) = self.server(scenario)? {
             return Ok(server::sut(&server, None));
         }
 
-        let command = name.strip_prefix(EXEC_PREFIX).unwrap_or_default();
+        let Some(command) = name.strip_prefix(EXEC_PREFIX) else {
+            return self.find(name).cloned().map_err(CommandError::bad_input);
+        };
         if command.trim().is_empty() {
             return Err(CommandError::bad_input(
                 "missing path after `exec:`; expected exec:PATH [ARGUMENTS]",

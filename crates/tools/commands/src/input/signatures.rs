@@ -17,21 +17,17 @@ pub(crate) fn validate<'a>(
     bytes: &[u8],
 ) -> Result<(), CommandError> {
     let declared: Vec<Signature> = all().into_iter().map(|(signature, _)| signature).collect();
-    match patterns.find(|pattern| !pattern.is_satisfiable(&declared)) {
-        Some(wrong) => Err(unknown_error(wrong, file, bytes)),
-        None => Ok(()),
-    }
-}
+    let Some(wrong) = patterns.find(|pattern| !pattern.is_satisfiable(&declared)) else {
+        return Ok(());
+    };
 
-/// Returns the error for the unknown signature or check `wrong` in a file with the contents `bytes`.
-pub(crate) fn unknown_error(wrong: &str, file: &str, bytes: &[u8]) -> CommandError {
     let text = String::from_utf8_lossy(bytes);
-    let line = text.lines().position(|line| line.contains(wrong));
+    let line = text.lines().position(|line| line.contains(&**wrong));
     let place = line.map_or(String::new(), |line| format!(":{}", line + 1));
 
     let hint = hint(wrong).map_or(String::new(), |hint| format!("; {hint}"));
     let message = "is not a known check or signature";
-    CommandError::bad_input(format!("{file}{place}: `{wrong}` {message}{hint}"))
+    Err(CommandError::bad_input(format!("{file}{place}: `{wrong}` {message}{hint}")))
 }
 
 /// Returns a suggestion for an unknown signature, to append to an error message, or `None` if

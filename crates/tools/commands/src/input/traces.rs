@@ -261,16 +261,13 @@ pub(crate) fn read_violations(path: &Path, context: &Context) -> Result<Vec<Even
 }
 
 fn open_reader(path: &Path) -> Result<TraceReader<Box<dyn BufRead>>, CommandError> {
-    squall_trace::open_trace(open(path)?).map_err(|error| invalid(path, &error))
+    let unreadable = |error| format!("cannot read trace {}: {error}", path.display());
+    let file = File::open(path).map_err(|error| CommandError::bad_input(unreadable(error)))?;
+    squall_trace::open_trace(file).map_err(|error| invalid(path, &error))
 }
 
 fn invalid(path: &Path, error: &TraceError) -> CommandError {
     CommandError::bad_input(format!("{}: {error}", path.display()))
-}
-
-fn open(path: &Path) -> Result<File, CommandError> {
-    let unreadable = |error| format!("cannot read trace {}: {error}", path.display());
-    File::open(path).map_err(|error| CommandError::bad_input(unreadable(error)))
 }
 
 /// Reads the whole trace in `input`.
@@ -367,20 +364,13 @@ pub(crate) struct TraceLines {
 /// Reads the events of a trace, or runs a case to produce them. A truncated trace is read as far as
 /// possible, with a warning.
 pub(crate) fn read_events(path: &Path, context: &Context) -> Result<Vec<Event>, CommandError> {
-    read_with_logs(path, None, context).map(|lines| lines.events)
+    let lines = read_unless_too_large(path, None, context)?;
+    lines.map(|lines| lines.events).map_err(|too_large| invalid(path, &too_large))
 }
 
-/// Like [`read_events`], but also returns the other lines. The log records are those that `filter`
-/// accepts or, if there is no filter, the records stored in the trace.
-pub(crate) fn read_with_logs(
-    path: &Path,
-    filter: Option<&LogFilter>,
-    context: &Context,
-) -> Result<TraceLines, CommandError> {
-    read_unless_too_large(path, filter, context)?.map_err(|too_large| invalid(path, &too_large))
-}
-
-/// Like [`read_with_logs`], but leaves it to the caller to deal with a trace that is too large.
+/// Like [`read_events`], but also returns the other lines, and leaves it to the caller to deal with a
+/// trace that is too large. The log records are those that `filter` accepts or, if there is no filter,
+/// the records stored in the trace.
 pub(crate) fn read_unless_too_large(
     path: &Path,
     filter: Option<&LogFilter>,

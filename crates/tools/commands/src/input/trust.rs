@@ -65,9 +65,7 @@ impl Program {
     }
 
     pub(crate) fn server(description: &Path) -> Result<Self, CommandError> {
-        open_regular(description).map_err(|error| {
-            CommandError::bad_input(format!("cannot read {}: {error}", description.display()))
-        })?;
+        open_regular(description).map_err(|error| CommandError::unreadable(description, error))?;
         let contents = lookup::read(description)?;
         let path = description.canonicalize().map_err(CommandError::bad_input)?;
         Ok(Program::Server { path, contents })

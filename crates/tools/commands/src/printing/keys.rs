@@ -9,6 +9,9 @@ use crate::printing::format;
 /// number of values is shown.
 const MAX_CHOICES: usize = 20;
 
+/// The largest TOML integer, which the schema uses as the maximum of an unbounded option.
+const MAX_TOML_INTEGER: u64 = i64::MAX.unsigned_abs();
+
 /// The scenario tables whose keys depend on the kind of fault or operation. `squall list keys`
 /// shows only the kinds, and omits the keys of each kind.
 const PER_KIND_TABLES: [&str; 3] = ["fault", "swarm", "op"];
@@ -108,12 +111,10 @@ fn describe_values(schema: &Value, value: &Value) -> String {
 
     let min = value["minimum"].as_u64().unwrap_or_default();
     match value["type"].as_str() {
-        Some("integer") => {
-            match value["maximum"].as_u64().filter(|max| *max < max_toml_integer()) {
-                Some(max) => format!("{min} to {max}"),
-                None => format!("at least {min}"),
-            }
-        }
+        Some("integer") => match value["maximum"].as_u64().filter(|max| *max < MAX_TOML_INTEGER) {
+            Some(max) => format!("{min} to {max}"),
+            None => format!("at least {min}"),
+        },
         Some("boolean") => "true | false".to_owned(),
         Some("string") => "text".to_owned(),
         Some("array") => format!("list of {}", describe_values(schema, &value["items"])),
@@ -127,11 +128,6 @@ fn describe_values(schema: &Value, value: &Value) -> String {
             }
         }
     }
-}
-
-/// Returns the largest TOML integer, which the schema uses as the maximum of an unbounded option.
-fn max_toml_integer() -> u64 {
-    i64::MAX.unsigned_abs()
 }
 
 /// Formats a JSON value in TOML syntax.

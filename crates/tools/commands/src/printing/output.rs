@@ -61,6 +61,11 @@ impl CommandError {
         Self::new(exit::BAD_INPUT, message)
     }
 
+    /// Creates an error for an input file or directory that can't be read (exit code 2).
+    pub(crate) fn unreadable(path: &Path, reason: impl std::fmt::Display) -> Self {
+        Self::bad_input(format!("cannot read {}: {reason}", path.display()))
+    }
+
     /// Creates an error for a failed operating system call (exit code 1).
     pub(crate) fn environment(message: impl std::fmt::Display) -> Self {
         Self::new(exit::ENVIRONMENT, message)
@@ -127,6 +132,11 @@ impl Color {
 /// Formats a cargo-style status label, right-aligned in eight columns and optionally colored.
 pub(crate) fn label(word: &str, style: Style, color: bool) -> String {
     if color { format!("\x1b[{}m{word:>8}\x1b[0m", style.code()) } else { format!("{word:>8}") }
+}
+
+/// Formats a line for stderr that says what a command is doing: a plain label, followed by `text`.
+pub(crate) fn status_line(word: &str, text: &str, color: Color) -> String {
+    format!("{}  {text}", label(word, Style::Plain, color.on_stderr()))
 }
 
 /// Formats the label of a verdict, such as `PASS`.

@@ -42,13 +42,8 @@ pub(crate) static CHECKED: ProgressCounter =
 pub(crate) static VERIFIED: ProgressCounter = ProgressCounter::new("file", "files");
 
 impl ProgressCounter {
-    const fn new(one: &'static str, several: &'static str) -> ProgressCounter {
-        ProgressCounter {
-            done: AtomicU64::new(0),
-            total: AtomicU64::new(0),
-            singular: one,
-            plural: several,
-        }
+    const fn new(singular: &'static str, plural: &'static str) -> ProgressCounter {
+        ProgressCounter { done: AtomicU64::new(0), total: AtomicU64::new(0), singular, plural }
     }
 
     /// Records that `done` items are complete, out of a total of `of`. A total of 0 means that it

@@ -5,6 +5,7 @@
 //! the text that the command would otherwise print there goes to stderr.
 
 use std::fs;
+use std::os::unix::fs::MetadataExt;
 use std::path::{Component, Path, PathBuf};
 use std::sync::OnceLock;
 
@@ -35,10 +36,10 @@ pub(crate) fn is_replaceable(path: &Path) -> bool {
 }
 
 /// Checks that no output path refers to the same file as an input or another output. Also reserves
-/// stdout if an output is `-`. Paths that were not given are ignored.
+/// stdout if an output is `-`. Outputs that were not given are ignored.
 pub(crate) fn prepare_output_path(
     outputs: &[Option<&Path>],
-    inputs: &[Option<&Path>],
+    inputs: &[impl AsRef<Path>],
 ) -> Result<(), CommandError> {
     let (stdout, files): (Vec<&Path>, Vec<&Path>) =
         outputs.iter().flatten().partition(|path| is_stdio(path));
@@ -48,7 +49,7 @@ pub(crate) fn prepare_output_path(
 
     for (position, file) in files.iter().enumerate() {
         let name = file.display();
-        for &input in inputs.iter().flatten() {
+        for input in inputs.iter().map(AsRef::as_ref) {
             // The shell may have redirected stdin from a file.
             let input = if is_stdio(input) { Path::new("/dev/stdin") } else { input };
             if is_same_file(file, input) {
@@ -81,11 +82,7 @@ pub(crate) fn is_same_file(a: &Path, b: &Path) -> bool {
     match (fs::metadata(&resolved_a), fs::metadata(&resolved_b)) {
         // Writing to a device such as /dev/null destroys nothing.
         (Ok(a), _) if !a.is_file() => false,
-        #[cfg(unix)]
-        (Ok(a), Ok(b)) => {
-            use std::os::unix::fs::MetadataExt as _;
-            (a.dev(), a.ino()) == (b.dev(), b.ino())
-        }
+        (Ok(a), Ok(b)) => (a.dev(), a.ino()) == (b.dev(), b.ino()),
         _ => resolved_a == resolved_b,
     }
 }

@@ -46,13 +46,10 @@ pub(crate) fn page_of_case(path: &Path) -> PathBuf {
 
 /// Writes a report to `file`. Prints a warning and returns `None` if that fails.
 pub(crate) fn save(input: &ReportInput, file: PathBuf) -> Option<PathBuf> {
-    match saved_runs::write_atomically(&file, |out| squall_report::write_report(input, out)) {
-        Ok(()) => Some(file),
-        Err(error) => {
-            error.warn();
-            None
-        }
-    }
+    let written =
+        saved_runs::write_atomically(&file, |out| squall_report::write_report(input, out));
+    written.inspect_err(CommandError::warn).ok()?;
+    Some(file)
 }
 
 /// Returns the commands that the report on a `trace` suggests. By default, the run is reproduced

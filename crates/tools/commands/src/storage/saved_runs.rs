@@ -3,7 +3,6 @@
 //! Each file is written under a temporary name and renamed when complete, so readers never see a
 //! partial trace.
 
-use std::borrow::Cow;
 use std::fs::{self, File};
 use std::io::{self, BufWriter, Write};
 use std::path::{Path, PathBuf};
@@ -48,7 +47,7 @@ pub(crate) fn try_write_atomically<T>(
     }
 
     let is_named = destination::is_named_by_user(path);
-    let path = &*if is_named { resolve_symlink(path) } else { path.into() };
+    let path = &if is_named { resolve_symlink(path) } else { path.to_owned() };
     if is_named && path.metadata().is_ok_and(|found| !found.is_file() && !found.is_dir()) {
         return write_through(path, write);
     }
@@ -82,14 +81,10 @@ pub(crate) fn replace<T>(
 }
 
 /// Resolves a symbolic link, so that the rename replaces the link's target rather than the link.
-fn resolve_symlink(path: &Path) -> Cow<'_, Path> {
-    match fs::read_link(path) {
-        Ok(to) => {
-            let sibling = path.parent().unwrap_or(Path::new("")).join(to);
-            fs::canonicalize(path).unwrap_or(sibling).into()
-        }
-        Err(_) => path.into(),
-    }
+fn resolve_symlink(path: &Path) -> PathBuf {
+    let Ok(to) = fs::read_link(path) else { return path.to_owned() };
+    let sibling = path.parent().unwrap_or(Path::new("")).join(to);
+    fs::canonicalize(path).unwrap_or(sibling)
 }
 
 /// Writes directly to a device or pipe. An atomic write can't be used, because its rename would

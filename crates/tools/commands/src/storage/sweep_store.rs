@@ -209,8 +209,7 @@ pub(crate) fn load_file(path: &Path, set: &mut RecordSet<'_>) -> Result<(), Comm
 
 /// Returns the paths of the chunk files in a directory.
 fn chunk_file_paths(directory: &Path) -> Result<BTreeSet<PathBuf>, CommandError> {
-    let unreadable =
-        |error| CommandError::bad_input(format!("cannot read {}: {error}", directory.display()));
+    let unreadable = |error| CommandError::unreadable(directory, error);
     let mut found = BTreeSet::new();
 
     for entry in fs::read_dir(directory).map_err(unreadable)? {

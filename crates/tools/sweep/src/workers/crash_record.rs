@@ -22,8 +22,8 @@ const MAX_CHUNK_CRASHES: u64 = 2;
 const MAX_SEED_CRASHES: u64 = 5;
 
 /// Counts how often each in-flight chunk or seed has been started, and persists the counts across
-/// crashes.
-#[derive(Debug)]
+/// crashes. The default record is kept only in memory.
+#[derive(Debug, Default)]
 pub struct CrashRecord {
     path: Option<PathBuf>,
     start_counts: BTreeMap<String, u64>,
@@ -40,11 +40,6 @@ impl CrashRecord {
         // Treat a corrupt file as empty rather than failing the sweep.
         let start_counts = serde_json::from_str(&text).unwrap_or_default();
         CrashRecord { path: Some(path), start_counts }
-    }
-
-    /// Creates a crash record that is kept only in memory.
-    pub fn in_memory() -> Self {
-        CrashRecord { path: None, start_counts: BTreeMap::new() }
     }
 
     /// Records that a chunk is starting. Returns `true` if crashes have interrupted it so often

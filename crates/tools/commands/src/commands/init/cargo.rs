@@ -145,10 +145,9 @@ fn read_toml(path: &Path) -> Result<Option<Value>, CommandError> {
         return Ok(None);
     }
 
-    let cannot_read =
-        |reason: &str| CommandError::bad_input(format!("cannot read {}: {reason}", path.display()));
-    let text = fs::read_to_string(path).map_err(|error| cannot_read(&error.to_string()))?;
-    let table = toml::from_str(&text).map_err(|error| cannot_read(error.message()))?;
+    let text = fs::read_to_string(path).map_err(|error| CommandError::unreadable(path, error))?;
+    let table =
+        toml::from_str(&text).map_err(|error| CommandError::unreadable(path, error.message()))?;
     Ok(Some(Value::Table(table)))
 }
 

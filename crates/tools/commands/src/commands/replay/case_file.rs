@@ -12,7 +12,7 @@ use squall_trace::{Question, Status, TestVerdict};
 use super::{DIVERGED_TRACE, ReplayArgs};
 use crate::context::Context;
 use crate::execution::{case, logs, record};
-use crate::printing::output::{self, CommandError, Format, detail};
+use crate::printing::output::{self, CommandError, detail};
 use crate::printing::{format, invocation};
 
 /// Runs a case and prints the result. A failure produces exit code 100 even if it is known or expected.
@@ -22,7 +22,7 @@ pub(super) fn replay(
     context: &Context,
 ) -> Result<u8, CommandError> {
     let (case, mut run) = args.known_failures.load_case(path, context)?;
-    let server = context.systems.server(&case.scenario, context.color)?;
+    let server = context.systems.server(&case.scenario)?;
     args.announce(&run, &case.title, context.color);
 
     // A case has no events, so the moment refers to a run on this host, as in `inspect`.
@@ -82,10 +82,7 @@ pub(super) fn replay(
         text += &detail(if result.failed.is_some() { "reproduce" } else { "sweep" }, &command);
     }
 
-    output::print_result(&match args.output.result.format {
-        Format::Human => text,
-        Format::Json => record.to_line(),
-    })?;
+    args.output.print(&text, &record)?;
     Ok(verdict.exit_code())
 }
 

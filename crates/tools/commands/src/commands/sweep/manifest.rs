@@ -15,7 +15,6 @@ use super::args::{ManifestArgs, ManifestContentArgs};
 use crate::context::Context;
 use crate::execution::chunks::WorkerFault;
 use crate::execution::supervisor;
-use crate::exit;
 use crate::input::find::{self, LoadedScenario};
 use crate::input::project;
 use crate::input::registry::server::trial_notes;
@@ -30,65 +29,44 @@ const DEFAULT_SEED_COUNT: u64 = 1000;
 /// The read buffer size for hashing a file.
 const BUILD_BLOCK: usize = 1 << 16;
 
-/// A newly created manifest, with a description of its seeds.
-pub(crate) struct NewManifest {
-    pub(crate) manifest: SweepManifest,
-    pub(crate) seeds: String,
-}
-
 /// Runs `squall sweep manifest`.
-pub(crate) fn write(args: &ManifestArgs, context: &Context) -> Result<u8, CommandError> {
-    let asked = manifest(&args.what, context)?;
-    let text = asked.manifest.to_json();
-
+pub(crate) fn write(args: &ManifestArgs, context: &Context) -> Result<(), CommandError> {
+    let (manifest, description) = manifest(&args.what, context)?;
+    let text = manifest.to_json();
     let file = args.out.as_deref().filter(|path| !destination::is_stdio(path));
-    let inputs = args.what.input_files();
-    destination::prepare_output_path(
-        &[file],
-        &inputs.iter().map(|path| Some(&**path)).collect::<Vec<_>>(),
-    )?;
+    destination::prepare_output_path(&[file], &args.what.input_files())?;
+    let Some(path) = file else { return output::print_result(&text) };
 
-    match file {
-        None => output::print_result(&text)?,
-        Some(path) => {
-            saved_runs::write_atomically(path, |out| out.write_all(text.as_bytes()))?;
-            let name = &asked.manifest.id;
-            let chunks = format::format_count(asked.manifest.chunk_count(), "chunk", "chunks");
-            output::eprint_line(&format!(
-                "manifest  {name}  {}  {chunks} of {}  {}",
-                asked.describe(),
-                format::format_count(asked.manifest.chunk, "seed", "seeds"),
-                path.display()
-            ));
-        }
-    }
-    Ok(exit::PASS)
+    saved_runs::write_atomically(path, |out| out.write_all(text.as_bytes()))?;
+    let name = &manifest.id;
+    let chunks = format::format_count(manifest.chunk_count(), "chunk", "chunks");
+    let seeds = format_seed_count(manifest.chunk);
+    let path = path.display();
+    output::eprint_line(&format!("manifest  {name}  {description}  {chunks} of {seeds}  {path}"));
+    Ok(())
 }
 
-impl NewManifest {
-    /// Returns a one-line description of the manifest, such as `2 scenarios x 1000 seeds starting
-    /// at 17 (random)`.
-    pub(crate) fn describe(&self) -> String {
-        let (tests, seeded) =
-            self.manifest.scenarios.split_at(self.manifest.basic_tests() as usize);
-        let runs = match seeded {
-            [one] => format!("{}  {}", one.name, self.seeds),
-            many => format!("{} scenarios x {}", many.len(), self.seeds),
-        };
-        if tests.is_empty() {
-            return runs;
-        }
-
-        let tests = format::format_count(tests.len() as u64, "basic test", "basic tests");
-        if self.manifest.seeds.count() == 0 { tests } else { format!("{tests}, then {runs}") }
+/// Returns a one-line description of a manifest, such as `2 scenarios x 1000 seeds starting at 17
+/// (random)`. `seeds` describes its seeds.
+fn describe(manifest: &SweepManifest, seeds: &str) -> String {
+    let (tests, seeded) = manifest.scenarios.split_at(manifest.basic_tests() as usize);
+    let runs = match seeded {
+        [one] => format!("{}  {seeds}", one.name),
+        many => format!("{} scenarios x {seeds}", many.len()),
+    };
+    if tests.is_empty() {
+        return runs;
     }
+
+    let tests = format::format_count(tests.len() as u64, "basic test", "basic tests");
+    if manifest.seeds.count() == 0 { tests } else { format!("{tests}, then {runs}") }
 }
 
-/// Loads the scenarios and creates a manifest for this build.
+/// Loads the scenarios and creates a manifest for this build. Also returns a one-line description.
 pub(crate) fn manifest(
     what: &ManifestContentArgs,
     context: &Context,
-) -> Result<NewManifest, CommandError> {
+) -> Result<(SweepManifest, String), CommandError> {
     let set = what.overrides.to_pairs();
     let known_failures = what.known_failures.read(context)?;
     context.systems.set_known_failures(&known_failures);
@@ -112,7 +90,7 @@ pub(crate) fn manifest(
         entry.basic = planned.len() < basic_count;
 
         if !entry.basic
-            && let Some(server) = context.systems.server(&scenario, context.color)?
+            && let Some(server) = context.systems.server(&scenario)?
         {
             server.check_previous_release().map_err(CommandError::bad_input)?;
             entry.functions = server.measured_functions(&scenario);
@@ -130,7 +108,8 @@ pub(crate) fn manifest(
     let manifest =
         manifest.map_err(CommandError::bad_input)?.with_worker_fault(what.worker_fault.clone());
     let manifest = manifest.with_known_failures(what.known_failures.path().map(str::to_owned));
-    Ok(NewManifest { manifest, seeds: description })
+    let description = describe(&manifest, &description);
+    Ok((manifest, description))
 }
 
 /// Returns a manifest that only has the names of the scenarios, which needs no system under test.

@@ -3,6 +3,7 @@
 use std::io;
 use std::path::{Path, PathBuf};
 
+use squall_sweep::record_set::RecordError;
 use squall_sweep::{EarlyEnd, MergeScope, RecordSet, SweepManifest};
 
 use super::args::MergeArgs;
@@ -70,10 +71,8 @@ fn read<'a>(manifest: &'a SweepManifest, from: &[PathBuf]) -> Result<RecordSet<'
         }
     }
 
-    let other = |refused: &&squall_sweep::RejectedRecord| {
-        matches!(refused.reason, squall_sweep::record_set::RecordError::OtherManifest(_))
-    };
-    match set.rejected_records().iter().find(other) {
+    let mut rejected = set.rejected_records().iter();
+    match rejected.find(|refused| matches!(refused.reason, RecordError::OtherManifest(_))) {
         Some(refused) => {
             Err(CommandError::bad_input(format!("{refused} (expected manifest {})", manifest.id)))
         }

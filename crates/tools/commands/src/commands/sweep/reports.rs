@@ -1,5 +1,4 @@
-//! Writes a sweep's CI reports (JUnit, Markdown, HTML and GitHub annotations), and handles
-//! `--no-require-coverage`.
+//! Writes a sweep's CI reports: JUnit, Markdown, HTML and GitHub annotations.
 //!
 //! Failing to write a report only produces a warning. It doesn't change the verdict or the exit
 //! code.
@@ -52,8 +51,7 @@ impl SweepReportArgs {
         inputs: &[PathBuf],
     ) -> Result<(), CommandError> {
         let [junit, markdown] = [&self.junit, &self.summary_md].map(Option::as_deref);
-        let inputs: Vec<_> = inputs.iter().map(|path| Some(&**path)).collect();
-        destination::prepare_output_path(&[results, junit, markdown], &inputs)
+        destination::prepare_output_path(&[results, junit, markdown], inputs)
     }
 
     /// Removes the reports of an earlier sweep, including the one in the results `directory`. If this
@@ -65,13 +63,6 @@ impl SweepReportArgs {
             if !destination::is_stdio(path) && path.is_file() && !path.is_symlink() {
                 let _ = fs::remove_file(path);
             }
-        }
-    }
-
-    /// Applies `--no-require-coverage` to a sweep's summary, which may change its verdict.
-    pub(crate) fn apply_requirements(&self, summary: &mut SweepSummary) {
-        if self.no_require_coverage {
-            summary.clear_required_coverage();
         }
     }
 

@@ -95,7 +95,9 @@ pub(super) fn summarize(
     let differing =
         directories.iter().flat_map(|directory| sweep_traces::differing_runs(directory));
     traces::report_differences(differing, set, scope.chunks, &mut summary);
-    reports.apply_requirements(&mut summary);
+    if reports.no_require_coverage {
+        summary.clear_required_coverage();
+    }
     summary
 }
 
@@ -179,12 +181,8 @@ pub(super) fn report_without_manifest(args: &SweepArgs, stop: &Stop, color: Colo
         let resume = "the same command, and enough time for the server's trial".to_owned();
 
         let scope = MergeScope { chunks: &chunks, early_end, resume };
-        publish(
-            args,
-            &summarize(&RecordSet::new(&manifest), &scope, &[], &args.reports),
-            stop,
-            color,
-        )
+        let summary = summarize(&RecordSet::new(&manifest), &scope, &[], &args.reports);
+        publish(args, &summary, stop, color)
     });
 
     if let Err(error) = published {

@@ -13,7 +13,7 @@ use std::fs::{self, File};
 use std::io;
 use std::path::{Path, PathBuf};
 
-use squall_sweep::summary::{FailureGroup, NondeterministicRun};
+use squall_sweep::summary::{FailureGroup, NondeterministicRun, groups_to_trace};
 use squall_sweep::text::format_reproduce_command;
 use squall_sweep::workers::protocol::TraceRequest;
 use squall_sweep::{ChunkRecord, RecordSet, RunId, SweepManifest, SweepSummary};
@@ -111,7 +111,8 @@ impl<'a> Traces<'a> {
     /// Returns the requests for the examples in `summary` that haven't been saved yet.
     pub(super) fn of_examples(&self, summary: &SweepSummary) -> Vec<TraceRequest> {
         let mut requests = Vec::new();
-        for FailureGroup { earliest, hash, sig, position, .. } in summary.groups_to_trace() {
+        let groups = groups_to_trace(&summary.signatures);
+        for FailureGroup { earliest, hash, sig, position, .. } in groups {
             let hash = hash.as_deref().unwrap_or_default();
             self.add_request(&mut requests, (earliest.clone(), hash), sig, *position);
         }

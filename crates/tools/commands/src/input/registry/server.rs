@@ -38,11 +38,7 @@ const MAX_SILENCE: Duration = Duration::from_secs(5);
 
 impl Systems {
     /// Returns the server that a scenario selects, or `None` if it selects another kind of system.
-    pub(crate) fn server(
-        &self,
-        scenario: &Scenario,
-        color: Color,
-    ) -> Result<Option<Server>, CommandError> {
+    pub(crate) fn server(&self, scenario: &Scenario) -> Result<Option<Server>, CommandError> {
         let Some(path) = scenario.sut.as_ref().and_then(|name| name.strip_prefix(SERVER_PREFIX))
         else {
             return Ok(None);
@@ -55,7 +51,7 @@ impl Systems {
         let known = [&self.known_failures.borrow()[..], &scenario.known_failures].concat();
         let deadline = scenario.limits.recovery_deadline;
         let failures = &mut self.trial_failures.borrow_mut();
-        let server = try_out(Path::new(path), deadline, &known, failures, color)?;
+        let server = try_out(Path::new(path), deadline, &known, failures, self.color)?;
         self.servers.borrow_mut().insert(path.to_owned(), server.clone());
         Ok(Some(server))
     }
@@ -66,15 +62,14 @@ impl Systems {
         &self,
         scenario: &Scenario,
         trial: Option<&serde_json::Value>,
-        color: Color,
     ) -> Result<(Sut, Option<Server>), CommandError> {
         let mut recorded = None;
         if let (Some(path), Some(trial)) = (description_path(scenario), trial) {
-            let described = load(path, color)?;
+            let described = load(path, self.color)?;
             recorded = described.with_recorded_trial(trial).map_err(CommandError::bad_input)?;
         }
         let Some(server) = recorded else {
-            return Ok((self.select(scenario, color)?, self.server(scenario, color)?));
+            return Ok((self.select(scenario)?, self.server(scenario)?));
         };
 
         // The record may be forged, so no other file that names the description gets this server.
@@ -92,7 +87,7 @@ impl Systems {
         scenario: &Scenario,
         lines: Arc<OnceLock<String>>,
     ) -> Result<Option<Sut>, CommandError> {
-        let Some(server) = self.server(scenario, Color::Never)? else { return Ok(None) };
+        let Some(server) = self.server(scenario)? else { return Ok(None) };
         Ok(Some(sut_with(&server, move |server, plan, observer| {
             let (report, measured) = server.measure(plan, observer);
             lines.get_or_init(|| cost::describe(&measured));
@@ -321,8 +316,8 @@ fn trial_printer(
         printed_at = Instant::now();
 
         if !progress::is_silenced() {
-            let label = output::label(label, Style::Plain, color.on_stderr());
-            output::eprint_line(&format!("{label}  {}", format::wrap_after_label(&text)));
+            let text = format::wrap_after_label(&text);
+            output::eprint_line(&output::status_line(label, &text, color));
         }
     }
 }
