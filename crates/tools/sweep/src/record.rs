@@ -152,9 +152,7 @@ impl CounterDistribution {
         self.sum += other.sum;
         self.least = self.least.min(other.least);
         self.most = self.most.max(other.most);
-        for (length, runs) in &other.bits {
-            *self.bits.entry(*length).or_default() += runs;
-        }
+        add_counts(&mut self.bits, &other.bits);
     }
 }
 
@@ -285,9 +283,9 @@ impl ChunkRecord {
     /// Parses the output of [`Self::to_json_lines`]. Returns `None` if it is truncated or corrupt.
     pub(crate) fn from_json_lines(text: &str) -> Option<Self> {
         let mut assembler = RecordAssembler::default();
-        match text.lines().map(|line| assembler.push_line(line)).last()? {
-            RecordLine::Complete(record) => Some(*record),
-            _ => None,
+        match text.lines().map(|line| assembler.push_line(line)).last()?? {
+            RecordEnd::Complete(record) => Some(*record),
+            RecordEnd::Corrupt { .. } => None,
         }
     }
 
@@ -352,61 +350,49 @@ fn checksum(lines: &str, footer: &ChunkFooter) -> String {
     format_digest(Digest::new().add_bytes(lines.as_bytes()).add_bytes(footer.as_bytes()).finish())
 }
 
-/// The result of parsing one line of a record stream.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum RecordLine {
-    /// The line describes a seed that didn't pass. The record's footer line is still to come.
-    Partial,
-    /// The line is a footer that completes a valid record.
+/// The result of parsing the footer of a record.
+pub(crate) enum RecordEnd {
+    /// The footer completes a valid record.
     Complete(Box<ChunkRecord>),
-    /// The line is the footer of a corrupt record. Holds the chunk number and a description of the
-    /// problem.
-    Corrupt(u64, String),
-    /// A line that isn't part of any record, such as log output.
-    Unrelated,
+    /// The record of this chunk doesn't match the footer's checksum.
+    Corrupt { chunk: u64 },
 }
 
 /// Reassembles chunk records from a stream of lines. Lines from different chunks may be interleaved
 /// with each other and with unrelated output.
 #[derive(Debug, Default)]
-pub struct RecordAssembler {
+pub(crate) struct RecordAssembler {
     /// The non-passing seeds read so far for each incomplete chunk. Their original lines are kept
     /// to verify the checksum in the chunk's footer.
     pending: BTreeMap<u64, Vec<(RunRecord, String)>>,
 }
 
 impl RecordAssembler {
-    /// Processes the next line, which must not include its newline.
-    pub fn push_line(&mut self, line: &str) -> RecordLine {
+    /// Processes the next line, which must not include its newline. Returns `None` unless it is a
+    /// footer. A line that isn't part of any record, such as log output, is skipped.
+    pub(crate) fn push_line(&mut self, line: &str) -> Option<RecordEnd> {
         if !line.starts_with('{') {
-            return RecordLine::Unrelated;
+            return None;
         }
-        let Ok(value) = serde_json::from_str::<Value>(line) else { return RecordLine::Unrelated };
 
-        match value.get("type").and_then(Value::as_str) {
-            Some("run") => match serde_json::from_value::<RunRecord>(value) {
-                Ok(run @ RunRecord { chunk: Some(chunk), .. }) => {
-                    let text = format!("{line}\n");
-                    self.pending.entry(chunk).or_default().push((run, text));
-                    RecordLine::Partial
-                }
-                _ => RecordLine::Unrelated,
-            },
-            Some("chunk") => match serde_json::from_value::<ChunkFooter>(value) {
-                Ok(footer) => self.finish(footer, line),
-                Err(_) => RecordLine::Unrelated,
-            },
-            _ => RecordLine::Unrelated,
+        let value: Value = serde_json::from_str(line).ok()?;
+        match value.get("type")?.as_str()? {
+            "run" => {
+                let run: RunRecord = serde_json::from_value(value).ok()?;
+                self.pending.entry(run.chunk?).or_default().push((run, format!("{line}\n")));
+                None
+            }
+            "chunk" => Some(self.finish(serde_json::from_value(value).ok()?, line)),
+            _ => None,
         }
     }
 
-    /// Returns the numbers of the chunks that have been partly read but have no footer line yet.
-    #[must_use]
-    pub fn incomplete_chunks(&self) -> Vec<u64> {
-        self.pending.keys().copied().collect()
+    /// Returns whether a chunk has been partly read, but has no footer line yet.
+    pub(crate) fn has_incomplete_chunk(&self) -> bool {
+        !self.pending.is_empty()
     }
 
-    fn finish(&mut self, footer: ChunkFooter, line: &str) -> RecordLine {
+    fn finish(&mut self, footer: ChunkFooter, line: &str) -> RecordEnd {
         let chunk = footer.chunk;
         let lines = self.pending.remove(&chunk).unwrap_or_default();
 
@@ -414,11 +400,11 @@ impl RecordAssembler {
         let is_canonical = format!("{line}\n") == json(&footer);
         let text: String = lines.iter().map(|(_, text)| text.as_str()).collect();
         if !is_canonical || checksum(&text, &footer) != footer.check {
-            return RecordLine::Corrupt(chunk, "checksum mismatch".to_owned());
+            return RecordEnd::Corrupt { chunk };
         }
 
         let runs = lines.into_iter().map(|(run, _)| run).collect();
         let footer = ChunkFooter { check: String::new(), ..footer };
-        RecordLine::Complete(Box::new(ChunkRecord { runs, footer }))
+        RecordEnd::Complete(Box::new(ChunkRecord { runs, footer }))
     }
 }

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::io::{self, BufRead, Read};
 
 use crate::manifest::SweepManifest;
-use crate::record::{ChunkRecord, RecordAssembler, RecordLine};
+use crate::record::{ChunkRecord, RecordAssembler, RecordEnd};
 
 /// The length at which a line is split, so that a job's log without newlines can't exhaust the memory.
 const MAX_LINE_BYTES: u64 = 64 << 20;
@@ -81,47 +81,44 @@ impl<'a> RecordSet<'a> {
         while input.by_ref().take(MAX_LINE_BYTES).read_until(b'\n', &mut bytes)? > 0 {
             let line = String::from_utf8_lossy(&bytes);
             match assembler.push_line(line.trim_matches(['\u{feff}', '\r', '\n'])) {
-                RecordLine::Complete(record) if line.ends_with('\n') => {
+                Some(RecordEnd::Complete(record)) if line.ends_with('\n') => {
                     has_footer = true;
-                    self.accept(origin, *record);
+                    match self.validate(&record) {
+                        Ok(()) => self.insert(*record),
+                        Err(reason) => self.reject(origin.to_owned(), reason),
+                    }
                 }
-                RecordLine::Corrupt(chunk, how) => {
+                Some(RecordEnd::Corrupt { chunk }) => {
                     has_footer = true;
-                    self.reject(format!("{origin}, chunk {chunk}"), RecordError::Corrupt(how));
+                    let reason = RecordError::Corrupt("checksum mismatch".to_owned());
+                    self.reject(format!("{origin}, chunk {chunk}"), reason);
                 }
                 _ => {}
             }
             bytes.clear();
         }
 
-        if !has_footer || !assembler.incomplete_chunks().is_empty() {
+        if !has_footer || assembler.has_incomplete_chunk() {
             self.reject(origin.to_owned(), RecordError::Truncated);
         }
         Ok(())
-    }
-
-    fn accept(&mut self, origin: &str, record: ChunkRecord) {
-        if record.footer.manifest != self.manifest.id {
-            return self
-                .reject(origin.to_owned(), RecordError::OtherManifest(record.footer.manifest));
-        }
-        match self.validate(&record) {
-            Ok(()) => self.insert(record),
-            Err(how) => self.reject(origin.to_owned(), RecordError::Corrupt(how)),
-        }
     }
 
     fn reject(&mut self, origin: String, reason: RecordError) {
         self.rejected_records.push(RejectedRecord { origin, reason });
     }
 
-    /// Checks that a record's scenario and number of runs match its chunk in the manifest.
-    fn validate(&self, record: &ChunkRecord) -> Result<(), String> {
+    /// Checks that a record belongs to the manifest, and that its scenario and number of runs match its
+    /// chunk there.
+    fn validate(&self, record: &ChunkRecord) -> Result<(), RecordError> {
+        if record.footer.manifest != self.manifest.id {
+            return Err(RecordError::OtherManifest(record.footer.manifest.clone()));
+        }
+
         let chunk = record.footer.chunk;
-        let work = self
-            .manifest
-            .chunk_spec(chunk)
-            .ok_or(format!("the sweep manifest has no chunk {chunk}"))?;
+        let Some(work) = self.manifest.chunk_spec(chunk) else {
+            return Err(RecordError::Corrupt(format!("the sweep manifest has no chunk {chunk}")));
+        };
         let planned = &self.manifest.scenarios[work.scenario];
         let seeds = work.seed_count();
 
@@ -131,10 +128,10 @@ impl<'a> RecordSet<'a> {
         }
 
         let found = &record.footer.scenario;
-        Err(format!(
+        Err(RecordError::Corrupt(format!(
             "chunk {chunk} should contain {seeds} seeds of scenario {}, but the record contains {run} seeds of scenario {found}",
             planned.name
-        ))
+        )))
     }
 
     /// Adds a record without validating it against the manifest. If it contradicts the chunk's current
