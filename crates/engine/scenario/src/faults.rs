@@ -305,6 +305,18 @@ impl Fault {
         }
     }
 
+    /// Replaces a symbolic target, such as the leader, with `node`.
+    pub fn pin_target(&mut self, node: NodeId) {
+        // A shape that lists the ends of its links has several targets, which one node can't replace.
+        if self.link_selector().is_some_and(|shape| !shape.endpoints().is_empty()) {
+            return;
+        }
+
+        for target in self.targets_mut() {
+            *target = FaultTarget::Node(node);
+        }
+    }
+
     /// Returns `true` if the fault acts on the message or the nodes of the event that triggers it.
     #[must_use]
     pub fn needs_trigger(&self) -> bool {

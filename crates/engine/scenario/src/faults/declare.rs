@@ -154,15 +154,6 @@ macro_rules! faults {
                 }
                 targets
             }
-
-            /// Replaces a symbolic target, such as the leader, with `node`.
-            pub fn pin_target(&mut self, node: NodeId) {
-                match self {
-                    $(Fault::$name($name { $($field),+ }) => {
-                        $(<part!($one $(, $part)?)>::pin_target($field, node);)+
-                    })+
-                }
-            }
         }
 
         impl FaultDistribution {

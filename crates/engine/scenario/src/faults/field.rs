@@ -2,8 +2,8 @@
 
 use serde_json::Value as Json;
 use squall_environment::RngStream;
+use squall_system::Named;
 use squall_system::options::Ppm;
-use squall_system::{Named, NodeId};
 
 use super::FaultTarget;
 use crate::syntax::codec::ValueCodec;
@@ -57,9 +57,6 @@ pub(crate) trait FaultField {
     fn sample_knobs(_range: &mut Self::Range, _knobs: &mut RngStream, _values: &mut KnobValues) {}
     /// Samples the field's value for one generated fault.
     fn draw(range: &Self::Range, stream: &mut RngStream) -> Self::One;
-
-    /// Replaces a symbolic target, such as the leader, with the given node.
-    fn pin_target(_one: &mut Self::One, _node: NodeId) {}
 
     /// Returns `true` if a sampled value can refer to the target `subject` or `peer`.
     fn may_need_trigger(_range: &Self::Range) -> bool {

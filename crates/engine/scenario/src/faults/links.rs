@@ -46,6 +46,9 @@ pub struct LinkConditionsDistribution {
 const KEYS: [&str; 7] =
     ["delay", "loss", "duplicate", "reorder", "corrupt", "bandwidth", "in-order"];
 
+/// The link conditions that are probabilities, in the order in which they are sampled.
+const CHANCE_KEYS: [&str; 4] = ["loss", "duplicate", "reorder", "corrupt"];
+
 impl LinkConditionsDistribution {
     fn read(reader: &mut Reader, table: Table<'_>, is_swarm: bool) -> LinkConditionsDistribution {
         let mut chance = |key| {
@@ -54,8 +57,7 @@ impl LinkConditionsDistribution {
                 false => r.ppm(n).map(|parts| (parts, parts)),
             })
         };
-        let [loss, duplicate, reorder, corrupt] =
-            ["loss", "duplicate", "reorder", "corrupt"].map(&mut chance);
+        let [loss, duplicate, reorder, corrupt] = CHANCE_KEYS.map(&mut chance);
 
         let bytes = |r: &mut Reader, n: &_| r.int(n, 1..=MAX_BANDWIDTH);
         LinkConditionsDistribution {
@@ -70,15 +72,6 @@ impl LinkConditionsDistribution {
             }),
             in_order: reader.optional(table, "in-order", Reader::flag),
         }
-    }
-
-    fn chances(&self) -> [(&'static str, Option<(Ppm, Ppm)>); 4] {
-        [
-            ("loss", self.loss),
-            ("duplicate", self.duplicate),
-            ("reorder", self.reorder),
-            ("corrupt", self.corrupt),
-        ]
     }
 
     /// Returns link conditions that use the minimum of every range. After per-seed sampling, each
@@ -152,7 +145,8 @@ impl FaultField for LinkConditions {
             table["delay"] = write_delay(delay);
         }
 
-        for (key, chance) in links.chances() {
+        let LinkConditionsDistribution { loss, duplicate, reorder, corrupt, .. } = *links;
+        for (key, chance) in CHANCE_KEYS.into_iter().zip([loss, duplicate, reorder, corrupt]) {
             match chance {
                 Some((min, max)) if min == max => table[key] = format_ppm(min).into(),
                 Some((min, max)) => table[key] = json!([format_ppm(min), format_ppm(max)]),
@@ -183,9 +177,7 @@ impl FaultField for LinkConditions {
         knob_values: &mut KnobValues,
     ) {
         let LinkConditionsDistribution { loss, duplicate, reorder, corrupt, bandwidth, .. } = links;
-        let chances =
-            [("loss", loss), ("duplicate", duplicate), ("reorder", reorder), ("corrupt", corrupt)];
-        for (name, range) in chances {
+        for (name, range) in CHANCE_KEYS.into_iter().zip([loss, duplicate, reorder, corrupt]) {
             let (min, max) = range.unwrap_or_default();
             let value = knobs.uniform_between(min.into(), max.into());
             if let Some(range) = range {
@@ -258,12 +250,6 @@ impl FaultField for OptionalShape {
 
     fn draw(shapes: &Vec<LinkSelector>, stream: &mut RngStream) -> Option<LinkSelector> {
         if shapes.is_empty() { None } else { Some(stream.choose(shapes).clone()) }
-    }
-
-    fn pin_target(shape: &mut Option<LinkSelector>, node: squall_system::NodeId) {
-        if let Some(shape) = shape {
-            shape.pin_target(node);
-        }
     }
 
     fn may_need_trigger(shapes: &Vec<LinkSelector>) -> bool {
@@ -389,12 +375,8 @@ impl LinkOptions {
 
         if KEYS.iter().all(|key| table.get(key).is_none()) {
             let message = "this [[net.link]] entry changes nothing";
-            reader.error(
-                "S014",
-                message,
-                node.span,
-                "expected `delay`, `loss` or another link condition",
-            );
+            let label = "expected `delay`, `loss` or another link condition";
+            reader.error("S014", message, node.span, label);
         }
 
         let optional = reader.optional(table, "optional", Reader::flag).unwrap_or(false);

@@ -282,16 +282,6 @@ impl LinkSelector {
         });
         targets.collect()
     }
-
-    /// Replaces this selector's target, if it has one, with `node`.
-    pub(super) fn pin_target(&mut self, node: NodeId) {
-        if let LinkSelector::Isolate(target)
-        | LinkSelector::Mute(target)
-        | LinkSelector::Deaf(target) = self
-        {
-            *target = FaultTarget::Node(node);
-        }
-    }
 }
 
 /// The `shape` field of a fault, which selects the affected links. If `HAS_DEFAULTS` is true, a
@@ -362,10 +352,6 @@ impl<const HAS_DEFAULTS: bool> FaultField for Shapes<HAS_DEFAULTS> {
 
     fn draw(shapes: &Vec<LinkSelector>, stream: &mut RngStream) -> LinkSelector {
         stream.choose(shapes).clone()
-    }
-
-    fn pin_target(shape: &mut LinkSelector, node: NodeId) {
-        shape.pin_target(node);
     }
 
     fn may_need_trigger(shapes: &Vec<LinkSelector>) -> bool {
@@ -674,10 +660,6 @@ impl FaultField for FaultTarget {
 
     fn draw(targets: &Vec<FaultTarget>, stream: &mut RngStream) -> FaultTarget {
         *stream.choose(targets)
-    }
-
-    fn pin_target(target: &mut FaultTarget, node: NodeId) {
-        *target = FaultTarget::Node(node);
     }
 
     fn may_need_trigger(targets: &Vec<FaultTarget>) -> bool {
