@@ -160,7 +160,7 @@ impl CaseOrigin {
 }
 
 /// Metadata about the run that a case was saved from.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, serde::Serialize)]
 pub struct CaseRecording {
     /// The version of Squall that performed the run.
     pub squall: String,
@@ -268,7 +268,7 @@ impl Case {
         }
         write_key(&mut out, "needs", &self.needs.document());
         if let Some(recorded) = &self.recorded {
-            write_key(&mut out, "recorded", &recorded_document(recorded));
+            write_key(&mut out, "recorded", &serde_json::json!(recorded));
         }
 
         // The rest of the file is an ordinary scenario.
@@ -369,15 +369,6 @@ fn rate_document(rate: &FailureRate) -> Value {
         document["mixed"] = true.into();
     }
     document
-}
-
-fn recorded_document(recorded: &CaseRecording) -> Value {
-    serde_json::json!({
-        "squall": recorded.squall,
-        "system": recorded.system,
-        "hash": recorded.hash,
-        "events": recorded.events,
-    })
 }
 
 /// Writes a TOML table, omitting the keys that have their default value.

@@ -220,7 +220,8 @@ impl Diagnostic {
         Diagnostic { label: format!("expected `{key}`"), ..Diagnostic::unlocated("S011", message) }
     }
 
-    fn unlocated(code: &'static str, message: String) -> Self {
+    /// Creates an error without a label. The caller sets its location.
+    pub(crate) fn unlocated(code: &'static str, message: String) -> Self {
         let label = String::new();
         Diagnostic { code, message, source: 0, span: 0..0, label, related: None, help: None }
     }
@@ -331,11 +332,6 @@ impl Diagnostics {
 
 /// Clamps a span to the text and widens it to character boundaries.
 fn clamp_span(text: &str, span: &Range<usize>) -> Range<usize> {
-    let bound = |at: usize| (0..=at.min(text.len())).rev().find(|at| text.is_char_boundary(*at));
-    let start = bound(span.start).unwrap_or(0);
-    let mut end = span.end.clamp(start, text.len());
-    while !text.is_char_boundary(end) {
-        end += 1;
-    }
-    start..end
+    let start = text.floor_char_boundary(span.start);
+    start..text.ceil_char_boundary(span.end.max(start))
 }

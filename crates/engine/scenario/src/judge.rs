@@ -243,10 +243,7 @@ impl<'a> Judge<'a> {
             }
         } else if violation.nodes.is_empty() || violation.nodes.contains(&node) {
             // Any other violation has a single period, which leads up to it.
-            let start = match within {
-                Some(within) => end.saturating_sub(within),
-                None => 0,
-            };
+            let start = within.map_or(0, |within| end.saturating_sub(within));
             periods.push(start..=end);
         }
         periods

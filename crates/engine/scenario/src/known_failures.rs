@@ -24,14 +24,17 @@ use squall_trace::{Circumstance, Query, Signature, SignaturePattern, Status, Vio
 
 use crate::Scenario;
 use crate::expect::signature;
+use crate::syntax::codec::{Choice, ValueCodec};
 use crate::syntax::quantity::format_duration;
 use crate::syntax::reader::{Reader, Table};
-use crate::syntax::schema::{self, list, one_of, one_or_more, properties, reference, table, text};
+use crate::syntax::schema::{self, list, one_or_more, properties, reference, table, text};
 use crate::syntax::source::Node;
 use crate::trigger::event_filter;
 
 /// The start of the names of the known failures in which a case lists the other failures of its run.
 pub const OTHER_FAILURES: &str = "seen-with-this-bug";
+
+const CIRCUMSTANCE: Choice<Circumstance> = Choice::new("circumstance");
 
 /// A `[[failure]]` entry, which describes one bug.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -103,10 +106,7 @@ impl KnownFailure {
         });
         let reason = reader.required(table, "reason", Reader::nonempty);
         let signatures = reader.required(table, "signatures", |r, n| r.nonempty_list(n, signature));
-        let circumstance = reader.optional(table, "circumstance", |reader, node| {
-            let names = Circumstance::ALL.map(|circumstance| (circumstance.name(), circumstance));
-            reader.keyword(node, "circumstance", &names)
-        });
+        let circumstance = reader.optional(table, "circumstance", |r, n| CIRCUMSTANCE.read(r, n));
         let [events, earlier, absent] = ["events", "earlier", "absent"].map(|key| {
             reader.optional(table, key, |r, n| r.list(n, event_filter)).unwrap_or_default()
         });
@@ -172,7 +172,7 @@ impl KnownFailure {
             /// The patterns of which a violation's signature must match one.
             "signatures": one_or_more(schema::signature()),
             /// The circumstance that the violation must have.
-            "circumstance": one_of(&Circumstance::ALL.map(Circumstance::name)),
+            "circumstance": CIRCUMSTANCE.schema(),
             /// Filters that must all match on one of the violation's nodes, before the violation. For
             /// wrong data, they must match while that node handles an operation that it cites.
             "events": list(text()),

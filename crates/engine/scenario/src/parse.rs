@@ -181,9 +181,7 @@ fn single_error(
     message: String,
     span: Range<usize>,
 ) -> Diagnostics {
-    let label = String::new();
-    let list =
-        vec![Diagnostic { code, message, source: 0, span, label, related: None, help: None }];
+    let list = vec![Diagnostic { span, ..Diagnostic::unlocated(code, message) }];
     Diagnostics { file: file_name.to_owned(), text: text.to_owned(), flags: Vec::new(), list }
 }
 

@@ -59,13 +59,16 @@ fn satisfies(scenario: &Scenario, precondition: Precondition) -> bool {
         Precondition::Membership => changes_membership(scenario),
         Precondition::Joint => {
             has_fault_kind(scenario, &[FaultKind::Membership])
-                || changes(scenario).any(|(joint, n)| joint || n > 1)
+                || has_reconfiguration(scenario, |Reconfigure { changes, transition }| {
+                    *transition == ConfTransition::Joint || changes.len() > 1
+                })
         }
         Precondition::Learners => {
-            let promotes = changes(scenario).next().is_some() && scenario.cluster.learners > 0;
             has_fault_kind(scenario, &[FaultKind::Membership])
-                || promotes
-                || scripted_learner(scenario)
+                || has_reconfiguration(scenario, |Reconfigure { changes, .. }| {
+                    scenario.cluster.learners > 0
+                        || changes.iter().any(|change| matches!(change, ConfChange::AddLearner(_)))
+                })
         }
         Precondition::Transfer => {
             has_fault_kind(scenario, &[FaultKind::Membership, FaultKind::Transfer])
@@ -116,38 +119,22 @@ fn has_crash(scenario: &Scenario, matches_mode: fn(CrashMode) -> bool) -> bool {
 /// Returns `true` if a `links` fault can corrupt messages.
 fn corrupts_messages(scenario: &Scenario) -> bool {
     let scripted = scenario.faults.iter().any(|fault| match &fault.fault {
-        Fault::Links(Links { quality: conditions, .. }) => {
-            conditions.corrupt.is_some_and(|chance| chance > 0)
-        }
+        Fault::Links(Links { quality, .. }) => quality.corrupt.is_some_and(|chance| chance > 0),
         _ => false,
     });
     let random = random_faults(scenario).any(|fault| match fault {
-        FaultDistribution::Links { quality: conditions, .. } => conditions.corrupt.is_some(),
+        FaultDistribution::Links { quality, .. } => quality.corrupt.is_some(),
         _ => false,
     });
     scripted || random
 }
 
 fn changes_membership(scenario: &Scenario) -> bool {
-    has_fault_kind(scenario, &[FaultKind::Membership]) || changes(scenario).next().is_some()
+    has_fault_kind(scenario, &[FaultKind::Membership]) || has_reconfiguration(scenario, |_| true)
 }
 
-/// Returns, for each `reconfigure` fault, whether it forces joint consensus and how many changes it
-/// lists.
-fn changes(scenario: &Scenario) -> impl Iterator<Item = (bool, usize)> {
-    scenario.faults.iter().filter_map(|fault| match &fault.fault {
-        Fault::Reconfigure(Reconfigure { changes, transition }) => {
-            Some((*transition == ConfTransition::Joint, changes.len()))
-        }
-        _ => None,
-    })
-}
-
-fn scripted_learner(scenario: &Scenario) -> bool {
-    scenario.faults.iter().any(|fault| match &fault.fault {
-        Fault::Reconfigure(Reconfigure { changes, .. }) => {
-            changes.iter().any(|change| matches!(change, ConfChange::AddLearner(_)))
-        }
-        _ => false,
-    })
+/// Returns `true` if one of the scenario's `reconfigure` faults passes `test`.
+fn has_reconfiguration(scenario: &Scenario, test: impl Fn(&Reconfigure) -> bool) -> bool {
+    let mut faults = scenario.faults.iter().map(|scripted| &scripted.fault);
+    faults.any(|fault| matches!(fault, Fault::Reconfigure(request) if test(request)))
 }

@@ -11,8 +11,7 @@ use squall_system::options::{MAX_INT_OPTION, MILLISECOND, OptionKind, SECOND};
 use squall_system::{
     Nanos, NodeId, NodeSet, NodeSettings, OptionValues, PortableSettings, options,
 };
-use squall_trace::CoveragePoint;
-use squall_trace::{Query, Violation, Wording};
+use squall_trace::{CoveragePoint, Query, Violation, Wording};
 
 use crate::assertion::Assertion;
 use crate::expect::{Expectation, RecoveryBounds};
@@ -464,10 +463,12 @@ pub struct SampledOptions {
 
 /// Returns whether two key paths are equal, or one of them names a table that contains the other.
 pub(crate) fn key_paths_overlap(a: &str, b: &str) -> bool {
-    let within = |inner: &str, outer: &str| {
-        inner.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
-    };
-    within(a, b) || within(b, a)
+    is_within(a, b) || is_within(b, a)
+}
+
+/// Returns whether the key path `inner` equals `outer`, or is in the table that `outer` names.
+pub(crate) fn is_within(inner: &str, outer: &str) -> bool {
+    inner.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
 }
 
 impl SampledOptions {

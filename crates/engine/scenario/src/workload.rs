@@ -6,6 +6,7 @@ use squall_history::client::MAX_WORKLOAD_CLIENTS;
 use squall_history::json::decode_hex;
 use squall_system::options::{MILLISECOND, OptionKind, Ppm, SECOND};
 use squall_system::{Model, Nanos, NodeId, Op, OpKind, ReadMode, model, options};
+use squall_trace::bytes_to_json;
 
 use crate::syntax::codec::{Choice, Section as _, ValueCodec, section};
 use crate::syntax::quantity::{format_duration, format_ppm};
@@ -242,10 +243,7 @@ impl ValueCodec<Pacing> for PaceCodec {
     fn schema(&self) -> Json {
         let closed = table(&["think"], [("think", reference("duration"))]);
         let open = table(&["every"], [("every", reference("duration"))]);
-        json!({ "anyOf": [
-            table(&["closed"], [("closed", closed)]),
-            table(&["open"], [("open", open)]),
-        ]})
+        any_of([table(&["closed"], [("closed", closed)]), table(&["open"], [("open", open)])])
     }
 }
 
@@ -272,7 +270,7 @@ impl ValueCodec<KeyDistribution> for DistributionCodec {
 
     fn schema(&self) -> Json {
         let hot = table(&["hot"], [("hot", reference("chance"))]);
-        json!({ "anyOf": [one_of(&["uniform", "zipf"]), hot] })
+        any_of([one_of(&["uniform", "zipf"]), hot])
     }
 }
 
@@ -426,12 +424,12 @@ fn bytes(reader: &mut Reader, node: &Node) -> Option<Bytes> {
 
 /// Serializes an `[[op]]` entry.
 pub(crate) fn op_document(scripted: &ScriptedOp) -> Json {
-    let mut fields = json!({ "key": bytes_document(scripted.op.key()) });
+    let mut fields = json!({ "key": bytes_to_json(scripted.op.key()) });
     if let Some(value) = scripted.op.value() {
-        fields["value"] = bytes_document(value);
+        fields["value"] = bytes_to_json(value);
     }
     if let Some(expect) = scripted.op.expected_value().flatten() {
-        fields["expect"] = bytes_document(expect);
+        fields["expect"] = bytes_to_json(expect);
     }
 
     let mut document = json!({
@@ -450,17 +448,6 @@ pub(crate) fn op_document(scripted: &ScriptedOp) -> Json {
         document["optional"] = true.into();
     }
     document
-}
-
-/// Serializes bytes as a string if they are valid UTF-8, and in hexadecimal otherwise.
-fn bytes_document(bytes: &[u8]) -> Json {
-    match std::str::from_utf8(bytes) {
-        Ok(text) => json!(text),
-        Err(_) => {
-            let digits: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-            json!({ "hex": digits })
-        }
-    }
 }
 
 /// Returns the JSON schema of an `[[op]]` entry.

@@ -235,24 +235,15 @@ pub(crate) fn scripted(reader: &mut Reader, node: &Node, number: usize) -> Optio
         None => reader.required(table, "for", Reader::duration),
     };
 
-    let fault = (spec.read)(reader, table);
+    let fault = (spec.read)(reader, table)?;
     if let Some(span) = table.key_span("until")
-        && let Some(reason) = fault.as_ref().and_then(Fault::why_until_is_invalid)
+        && let Some(reason) = fault.why_until_is_invalid()
     {
         reader.error("S014", "this fault cannot be ended by `until`", span, reason);
     }
 
     let id = id.unwrap_or_else(|| format!("f{number}"));
-    Some(ScriptedFault {
-        id,
-        stream,
-        at: at?,
-        when,
-        duration: duration?,
-        until,
-        optional,
-        fault: fault?,
-    })
+    Some(ScriptedFault { id, stream, at: at?, when, duration: duration?, until, optional, fault })
 }
 
 /// Returns the table that holds a fault's parameters, such as the value of `crash`. Reports an

@@ -260,13 +260,9 @@ fn change(reader: &mut Reader, node: &Node) -> Option<ConfChange> {
     let text = reader.text(node)?;
     let (verb, name) = text.split_once(' ').unwrap_or((&text, ""));
     let Some((_, make)) = LISTS.iter().find(|(known, _)| *known == verb) else {
+        let message = format!("invalid membership change `{text}`");
         let label = "expected \"add n4\", \"learner n4\" or \"remove n4\"";
-        return reader.reject(
-            "S017",
-            format!("invalid membership change `{text}`"),
-            node.span,
-            label,
-        );
+        return reader.reject("S017", message, node.span, label);
     };
 
     let name = Node { span: node.span, value: Value::String(name.to_owned()) };

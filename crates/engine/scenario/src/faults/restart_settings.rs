@@ -107,12 +107,8 @@ impl RestartSettingChoices {
 
         if read == ReadMode::Lease && choices_for("election-ticks").next().is_some() {
             let message = "lease reads require the same `election-ticks` on all nodes";
-            reader.error(
-                "S018",
-                message,
-                span,
-                "this restart changes `election-ticks` on only some nodes",
-            );
+            let label = "this restart changes `election-ticks` on only some nodes";
+            reader.error("S018", message, span, label);
         }
     }
 }

@@ -146,12 +146,8 @@ pub(super) fn check_setups(reader: &mut Reader, top: Table<'_>, scenario: &Scena
 
     for (entry, fault) in scenario.faults.iter().enumerate() {
         if let Fault::Restart(Restart { setup, .. }) = &fault.fault {
-            RestartSettingChoices::from(setup).check(
-                reader,
-                &scenario.node,
-                scenario.workload.read,
-                span_of("fault", entry),
-            );
+            let setup = RestartSettingChoices::from(setup);
+            setup.check(reader, &scenario.node, scenario.workload.read, span_of("fault", entry));
         }
     }
     for (entry, swarm) in scenario.swarm.iter().enumerate() {
@@ -260,12 +256,8 @@ fn limits(reader: &mut Reader, top: Table<'_>) -> Limits {
     ] {
         if let Some(value) = table.get(flag).filter(|_| is_set && at == 0) {
             let message = format!("`{flag}` has no effect without `{time}`");
-            reader.error(
-                "S033",
-                message,
-                value.span,
-                format!("expected a time in `limits.{time}` too"),
-            );
+            let label = format!("expected a time in `limits.{time}` too");
+            reader.error("S033", message, value.span, label);
         }
     }
     limits

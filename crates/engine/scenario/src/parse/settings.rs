@@ -12,7 +12,7 @@ use super::case::MAX_CASE_BYTES;
 use super::{decode_text, finish, overrides, parse_tree};
 use crate::diagnostic::{Diagnostics, quoted, suggestion};
 use crate::faults::{TICK, Trigger};
-use crate::scenario::{DEFAULT_PROFILE, Scenario};
+use crate::scenario::{DEFAULT_PROFILE, Scenario, is_within};
 use crate::syntax::codec::{Section as _, ValueCodec};
 use crate::syntax::quantity::format_duration;
 use crate::syntax::reader::{Reader, Table};
@@ -347,11 +347,8 @@ impl SettingsCheck<'_> {
 /// Returns the reason why `key` has no effect given the rest of the scenario, or `None` if it does
 /// have an effect.
 fn why_unused(key: &str, scenario: &Scenario) -> Option<&'static str> {
-    let is_within = |outer: &&str| {
-        key.strip_prefix(outer).is_some_and(|rest| rest.is_empty() || rest.starts_with('.'))
-    };
     let is_scripted = !scenario.workload.script.is_empty();
-    if is_scripted && GENERATOR_KEYS.iter().any(is_within) {
+    if is_scripted && GENERATOR_KEYS.iter().any(|outer| is_within(key, outer)) {
         Some("the scenario's [[op]] entries replace the random workload")
     } else {
         None

@@ -6,7 +6,7 @@
 use std::marker::PhantomData;
 use std::ops::RangeInclusive;
 
-use serde_json::{Value as Json, json};
+use serde_json::Value as Json;
 use squall_system::Named;
 use squall_system::options::{
     MAX_INT_OPTION, OptionField, OptionKind, OptionType, OptionValue as Plain, Options, Ppm,
@@ -16,7 +16,7 @@ use super::quantity::{format_duration, format_ppm, write_delay};
 use super::reader::{Reader, Table};
 use super::source::Node;
 use crate::syntax::schema::{
-    described, object, one_of, one_or_more, one_or_range, reference, table, text,
+    described, flag, int, object, one_of, one_or_more, one_or_range, reference, table, text,
 };
 
 /// The parser, serializer and schema of one type of value. Serialized values must parse back
@@ -58,10 +58,8 @@ impl<T: OptionType> ValueCodec<T> for OptionKind {
 
     fn schema(&self) -> Json {
         match self {
-            OptionKind::Flag => json!({ "type": "boolean" }),
-            OptionKind::Int(min, max) | OptionKind::Limit(min, max) => {
-                json!({ "type": "integer", "minimum": min, "maximum": max })
-            }
+            OptionKind::Flag => flag(),
+            OptionKind::Int(min, max) | OptionKind::Limit(min, max) => int(*min, *max),
             OptionKind::Probability => reference("chance"),
             OptionKind::Duration(_) => reference("duration"),
             OptionKind::Delay => reference("delay"),
@@ -163,12 +161,8 @@ impl<T: OptionType + Copy + PartialOrd> ValueCodec<(T, T)> for Between<T> {
         let range = reader.range(node, |reader, node| self.0.read(reader, node))?;
         if range.1 > self.1 {
             let message = format!("{} is too large", self.0.write(&range.1)?);
-            return reader.reject(
-                "S018",
-                message,
-                node.span,
-                format!("expected at most {}", self.0.write(&self.1)?),
-            );
+            let label = format!("expected at most {}", self.0.write(&self.1)?);
+            return reader.reject("S018", message, node.span, label);
         }
         Some(range)
     }
@@ -199,7 +193,7 @@ impl ValueCodec<u64> for Nodes {
     }
 
     fn schema(&self) -> Json {
-        ValueCodec::<u64>::schema(&OptionKind::Int(*self.0.start(), *self.0.end()))
+        int(*self.0.start(), *self.0.end())
     }
 }
 

@@ -6,6 +6,7 @@
 use std::collections::BTreeSet;
 use std::ops::RangeInclusive;
 
+use squall_history::client::parse_prefixed_number;
 use squall_system::options::{Delay, Ppm};
 use squall_system::{Nanos, NodeId, NodeSet};
 
@@ -82,22 +83,14 @@ impl Reader {
         span: Span,
         label: impl Into<String>,
     ) -> &mut Diagnostic {
-        self.diagnostics.push(Diagnostic {
-            code,
-            message: message.into(),
-            source: span.source,
-            span: span.start..span.end,
-            label: label.into(),
-            related: None,
-            help: None,
-        });
-        self.diagnostics.last_mut().expect("just pushed")
+        let diagnostic = Diagnostic::unlocated(code, message.into());
+        self.report(Diagnostic { label: label.into(), ..diagnostic }, span)
     }
 
-    /// Records a diagnostic at this location.
-    fn report(&mut self, diagnostic: Diagnostic, span: Span) {
+    /// Records a diagnostic at this location, and returns it.
+    fn report(&mut self, diagnostic: Diagnostic, span: Span) -> &mut Diagnostic {
         let located = Diagnostic { source: span.source, span: span.start..span.end, ..diagnostic };
-        self.diagnostics.push(located);
+        self.diagnostics.push_mut(located)
     }
 
     /// Records an error and returns `None`, for callers that cannot produce a value.
@@ -224,12 +217,8 @@ impl Reader {
     pub(crate) fn nonempty(&mut self, node: &Node) -> Option<String> {
         let text = self.text(node)?;
         if text.trim().is_empty() {
-            self.error(
-                "S020",
-                "this string must not be empty",
-                node.span,
-                "expected a non-empty string",
-            );
+            let message = "this string must not be empty";
+            self.error("S020", message, node.span, "expected a non-empty string");
         }
         Some(text)
     }
@@ -349,12 +338,8 @@ impl Reader {
         let nanos = self.duration(node)?;
         if nanos < min {
             let message = format!("duration {} is too short", format_duration(nanos));
-            return self.reject(
-                "S018",
-                message,
-                node.span,
-                format!("expected at least {}", format_duration(min)),
-            );
+            let label = format!("expected at least {}", format_duration(min));
+            return self.reject("S018", message, node.span, label);
         }
         Some(nanos)
     }
@@ -441,12 +426,8 @@ impl Reader {
     ) -> Option<Vec<T>> {
         let items = self.list(node, read)?;
         if items.is_empty() {
-            self.error(
-                "S024",
-                "this list must not be empty",
-                node.span,
-                "expected at least one item",
-            );
+            let message = "this list must not be empty";
+            self.error("S024", message, node.span, "expected at least one item");
         }
         Some(items)
     }
@@ -496,13 +477,7 @@ impl Reader {
 
 /// Parses a node name such as `n2` into its ID, without checking that the node exists.
 pub(crate) fn parse_node_name(text: &str) -> Option<NodeId> {
-    let digits = text.strip_prefix('n')?;
-    let is_plain = digits.bytes().all(|byte| byte.is_ascii_digit());
-    let has_leading_zero = digits.starts_with('0') && digits != "0";
-    if !is_plain || has_leading_zero {
-        return None;
-    }
-    digits.parse().ok()
+    parse_prefixed_number(text, 'n')
 }
 
 #[cfg(test)]
