@@ -54,16 +54,10 @@ events! {
 }
 
 impl Checkpoint {
-    /// Returns the kind of this line, which is written to its `k` field.
-    #[must_use]
-    pub fn kind(&self) -> &'static str {
-        self.name().text
-    }
-
     /// Appends this checkpoint to `out` as JSON, without a trailing newline.
     pub fn write_line(&self, out: &mut String) {
         Line::write(out, |line| {
-            line.field("k", &self.kind());
+            line.field("k", &self.name().text);
             self.write(line);
         });
     }

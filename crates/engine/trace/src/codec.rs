@@ -18,10 +18,9 @@ use squall_system::{
     ReadPath, RequestId, hash_name,
 };
 
-use crate::json::LineSchema;
 use crate::json::{
-    ClientText, Data, DigestText, FLAT, FaultText, Line, LinkText, MessageText, NodeList, NodeText,
-    OpText, SourceText, Word, present, read,
+    ClientText, Data, DigestText, FLAT, FaultText, Line, LineSchema, LinkText, MessageText,
+    NodeList, NodeText, OpText, SourceText, Word, present, read,
 };
 use crate::signature::Signature;
 use crate::subject::{EventSubject, FaultId, MessageId, WORKLOAD};

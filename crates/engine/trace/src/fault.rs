@@ -10,7 +10,8 @@ use squall_system::options::OptionValue;
 use squall_system::{AdminRequest, ConfigOverrides, NodeId, NodeSet};
 
 use crate::codec::{
-    Groups, Links, NonDefault, NonEmptyNodes, NonEmptyText, action_name, codecs, fields,
+    Codec, Flatten, Groups, Links, NonDefault, NonEmptyNodes, NonEmptyText, action_name, codecs,
+    fields,
 };
 use crate::json::Line;
 
@@ -227,11 +228,7 @@ impl FaultDetail {
             line.field("t", &at);
             line.field("fault", &crate::json::FaultText(fault));
             line.field("kind", &kind.name());
-            <crate::codec::Flatten as crate::codec::Codec<_>>::write(
-                &Box::new(self.clone()),
-                "",
-                line,
-            );
+            Flatten::write(&Box::new(self.clone()), "", line);
         });
     }
 

@@ -9,6 +9,8 @@ use std::collections::BTreeMap;
 
 use squall_system::Nanos;
 
+use crate::account::add_counts;
+
 /// The base-2 logarithm of the number of buckets into which each power of two is divided.
 const SUB_BUCKET_BITS: u32 = 3;
 
@@ -30,9 +32,7 @@ impl Histogram {
 
     /// Adds all durations in `other` to this histogram. Merging is commutative and associative.
     pub fn merge(&mut self, other: &Histogram) {
-        for (bucket, count) in &other.buckets {
-            *self.buckets.entry(*bucket).or_default() += count;
-        }
+        add_counts(&mut self.buckets, &other.buckets);
         self.max = self.max.max(other.max);
     }
 
@@ -70,10 +70,6 @@ impl Histogram {
     /// Panics if `per_mille` is greater than 1000.
     #[must_use]
     pub fn quantile_upper_bound(&self, per_mille: u64) -> Option<Nanos> {
-        self.bucket_at(per_mille).map(|bucket| bucket_max(bucket).min(self.max))
-    }
-
-    fn bucket_at(&self, per_mille: u64) -> Option<u32> {
         assert!(per_mille <= 1_000, "the quantile must be at most 1000 per mille, got {per_mille}");
         let wanted = (u128::from(self.count()) * u128::from(per_mille)).div_ceil(1_000).max(1);
 
@@ -81,7 +77,7 @@ impl Histogram {
         for (bucket, count) in &self.buckets {
             seen += u128::from(*count);
             if seen >= wanted {
-                return Some(*bucket);
+                return Some(bucket_max(*bucket).min(self.max));
             }
         }
         None

@@ -229,15 +229,20 @@ pub(crate) mod node_list {
 #[schemars(extend("type" = ["string", "object"]))]
 pub(crate) struct Data(pub(crate) Bytes);
 
+/// Serializes bytes as a string if they are valid UTF-8, and in hexadecimal otherwise.
+#[must_use]
+pub fn bytes_to_json(bytes: &[u8]) -> Value {
+    if let Ok(text) = str::from_utf8(bytes) {
+        return text.into();
+    }
+
+    let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+    json!({"hex": hex})
+}
+
 impl From<Data> for Value {
     fn from(Data(bytes): Data) -> Value {
-        match str::from_utf8(&bytes) {
-            Ok(text) => text.into(),
-            Err(_) => {
-                let hex: String = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
-                json!({"hex": hex})
-            }
-        }
+        bytes_to_json(&bytes)
     }
 }
 

@@ -1,8 +1,7 @@
 //! Macros that generate the encoding, parser, hash and schema of each kind of trace line from its
 //! declaration.
 
-use squall_system::RaftEvent;
-use squall_system::{EntryKind, NodeId, NodeSet, ReadPath, RequestId, Role};
+use squall_system::{EntryKind, NodeId, NodeSet, RaftEvent, ReadPath, RequestId, Role};
 
 use crate::codec::{
     Codec, Flag, Hex, Index, MaybePeer, Name, Nodes, Number, Peer, ReportedHex, ReportedIndex,

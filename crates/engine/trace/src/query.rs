@@ -362,18 +362,19 @@ fn parse_predicate(word: &str) -> Result<Predicate, String> {
     };
 
     let expected = |what: &str| format!("invalid condition `{word}`: expected {what}");
-    let range = |scale: fn(&str) -> Option<u64>| Range::parse(value, scale);
+    let node = |example: &str| {
+        parse_prefixed_number(value, 'n').ok_or(expected(&format!("a node, as in `{example}`")))
+    };
+    let range = |number| {
+        let range = Range::parse(value, |text| text.parse().ok());
+        let forms = "a number, a range such as `1..5`, or a comparison such as `>=2`";
+        range.map(|range| Predicate::Number(number, range)).ok_or(expected(forms))
+    };
     match key {
         "node" if matches!(value, "op" | "workload") => Ok(Predicate::Actor(value.to_owned())),
-        "node" => parse_prefixed_number(value, 'n')
-            .map(Predicate::Node)
-            .ok_or(expected("a node, as in `node:n1`")),
-        "from" => parse_prefixed_number(value, 'n')
-            .map(Predicate::From)
-            .ok_or(expected("a node, as in `from:n1`")),
-        "to" => parse_prefixed_number(value, 'n')
-            .map(Predicate::To)
-            .ok_or(expected("a node, as in `to:n3`")),
+        "node" => node("node:n1").map(Predicate::Node),
+        "from" => node("from:n1").map(Predicate::From),
+        "to" => node("to:n3").map(Predicate::To),
         "client" => ClientName::parse(value)
             .map(Predicate::Client)
             .ok_or(expected("a client, as in `client:c2`")),
@@ -393,24 +394,12 @@ fn parse_predicate(word: &str) -> Result<Predicate, String> {
         "wording" => Ok(Predicate::Wording(Wording::from_text(value))),
         "role" => parse_name("role", value).map(Predicate::Role),
         "entry" => parse_name("kind of entry", value).map(Predicate::Entry),
-        "term" | "index" | "seq" => {
-            let number = match key {
-                "term" => Number::Term,
-                "index" => Number::Index,
-                _ => Number::Seq,
-            };
-            let range = range(|text| text.parse().ok());
-            let range = range.ok_or(expected(
-                "a number, a range such as `1..5`, or a comparison such as `>=2`",
-            ))?;
-            Ok(Predicate::Number(number, range))
-        }
-        "t" => {
-            let range = range(parse_duration);
-            let range =
-                range.ok_or(expected("a time with a unit, as in `t:1.2s..1.5s` or `t:>=20ms`"))?;
-            Ok(Predicate::Number(Number::Time, range))
-        }
+        "term" => range(Number::Term),
+        "index" => range(Number::Index),
+        "seq" => range(Number::Seq),
+        "t" => Range::parse(value, parse_duration)
+            .map(|range| Predicate::Number(Number::Time, range))
+            .ok_or(expected("a time with a unit, as in `t:1.2s..1.5s` or `t:>=20ms`")),
         _ => Err(unknown_name_error("key", key, &KEYS)
             + ". To search for text that contains a colon, put it in quotes"),
     }

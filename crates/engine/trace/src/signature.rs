@@ -69,16 +69,15 @@ impl Signature {
     #[must_use]
     pub fn of_sut(kind: &str, location: &str) -> Signature {
         let mut signature = Signature::new(CheckId::Sut.name(), kind);
-        if !location.is_empty() {
-            signature.push_location(location);
-        }
+        signature.push_location(location);
         signature
     }
 
-    /// Appends a location.
+    /// Appends a location, unless it is empty.
     pub(crate) fn push_location(&mut self, location: &str) {
-        self.0.push('#');
-        self.0.push_str(location);
+        if !location.is_empty() {
+            self.0.extend(["#", location]);
+        }
     }
 
     /// Returns the check that failed, or `None` if this version of Squall doesn't have it.

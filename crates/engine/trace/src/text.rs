@@ -16,7 +16,7 @@ use crate::Moment;
 use crate::codec::action_name;
 use crate::event::{CrashKind, DiskContents, DropReason, Event, EventKind, Phase};
 use crate::fault::{FaultDetail, FaultKind, FaultParameter};
-use crate::subject::{EventSubject, FaultId, NO_FAULT, SourceName, WORKLOAD};
+use crate::subject::{FaultId, NO_FAULT, SourceName, WORKLOAD};
 
 const SECOND: Nanos = 1_000_000_000;
 
@@ -106,29 +106,21 @@ pub fn escape_controls(text: &str) -> String {
 /// violations.
 #[must_use]
 pub fn actor_name(kind: &EventKind) -> String {
-    match (kind, kind.subject()) {
-        (EventKind::Violation { .. }, _) => "!!".into(),
-        (
-            EventKind::AdminInvoke { .. }
-            | EventKind::AdminDone { .. }
-            | EventKind::AdminFailed { .. },
-            _,
-        ) => "--".into(),
-        (_, EventSubject { node: Some(node), .. }) => format!("n{node}"),
-        (
-            EventKind::AssertionFailed { node: WORKLOAD, .. }
-            | EventKind::Sometimes { node: WORKLOAD, .. },
-            _,
-        ) => SourceName(WORKLOAD).to_string(),
-        (
-            EventKind::Log { .. }
-            | EventKind::ProgramStart { .. }
-            | EventKind::ProgramExit { .. }
-            | EventKind::AssertionFailed { .. }
-            | EventKind::Sometimes { .. },
-            _,
-        ) => "op".into(),
-        (_, EventSubject { op: Some(op), .. }) => ClientName(op.client).to_string(),
+    let subject = kind.subject();
+    match kind {
+        EventKind::Violation { .. } => "!!".into(),
+        EventKind::AdminInvoke { .. }
+        | EventKind::AdminDone { .. }
+        | EventKind::AdminFailed { .. } => "--".into(),
+        _ if let Some(node) = subject.node => format!("n{node}"),
+        EventKind::AssertionFailed { node: WORKLOAD, .. }
+        | EventKind::Sometimes { node: WORKLOAD, .. } => SourceName(WORKLOAD).to_string(),
+        EventKind::Log { .. }
+        | EventKind::ProgramStart { .. }
+        | EventKind::ProgramExit { .. }
+        | EventKind::AssertionFailed { .. }
+        | EventKind::Sometimes { .. } => "op".into(),
+        _ if let Some(op) = subject.op => ClientName(op.client).to_string(),
         _ => "--".into(),
     }
 }
@@ -484,18 +476,12 @@ fn format_raft_event(event: &RaftEvent) -> String {
             format!("compacts its log before index {first_index}")
         }
         RaftEvent::Read { request, path, index } => {
-            format!(
-                "serves op {} at index {index} ({} read)",
-                OpId::from_request_id(request),
-                path.name()
-            )
+            let op = OpId::from_request_id(request);
+            format!("serves op {op} at index {index} ({} read)", path.name())
         }
         RaftEvent::Proposed { request, forwarded } => {
-            format!(
-                "{} op {}",
-                if forwarded { "forwards" } else { "proposes" },
-                OpId::from_request_id(request)
-            )
+            let verb = if forwarded { "forwards" } else { "proposes" };
+            format!("{verb} op {}", OpId::from_request_id(request))
         }
         RaftEvent::Transfer { to } => format!("starts a leadership transfer to n{to}"),
         RaftEvent::TransferEnded { to, moved } => {
@@ -644,19 +630,19 @@ pub fn format_duration(nanos: Nanos) -> String {
         _ => ("ns", 1),
     };
     let number = format!("{}.{:03}", nanos / scale, nanos % scale * 1_000 / scale);
-    format!("{}{unit}", number.trim_end_matches('0').trim_end_matches('.'))
+    format!("{}{unit}", trim_fraction(&number))
 }
 
 /// Formats a time in seconds at full precision, without trailing zeros: `1.303029958s`, `0.5s`.
 #[must_use]
 pub fn format_exact_time(nanos: Nanos) -> String {
-    let whole = nanos / SECOND;
-    let rest = nanos % SECOND;
-    if rest == 0 {
-        return format!("{whole}s");
-    }
-    let digits = format!("{rest:09}");
-    format!("{whole}.{}s", digits.trim_end_matches('0'))
+    let number = format!("{}.{:09}", nanos / SECOND, nanos % SECOND);
+    format!("{}s", trim_fraction(&number))
+}
+
+/// Removes the trailing zeros of a number that has a decimal point, and the point if no digit follows it.
+fn trim_fraction(number: &str) -> &str {
+    number.trim_end_matches('0').trim_end_matches('.')
 }
 
 /// Formats a time in seconds with all nine decimals, so that consecutive lines align.
@@ -675,7 +661,7 @@ pub fn format_time(nanos: Nanos) -> String {
 pub fn format_ppm(parts: impl Into<u64>) -> String {
     let parts = parts.into();
     let number = format!("{}.{:04}", parts / 10_000, parts % 10_000);
-    format!("{}%", number.trim_end_matches('0').trim_end_matches('.'))
+    format!("{}%", trim_fraction(&number))
 }
 
 /// Formats the non-empty fields, for example as `{n1 n2}|{n3}, every 50ms`.

@@ -2,6 +2,7 @@
 
 use std::fmt;
 
+use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use squall_history::linearizability::{AnomalyKind, Counterexample};
 use squall_history::{OpId, Operation, Outcome};
@@ -108,16 +109,7 @@ impl ViolationKind for AnomalyKind {
 
 /// The judge's decision about a violation.
 #[derive(
-    Clone,
-    Debug,
-    Default,
-    PartialEq,
-    Eq,
-    PartialOrd,
-    Ord,
-    Serialize,
-    Deserialize,
-    schemars::JsonSchema,
+    Clone, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema,
 )]
 #[serde(rename_all = "kebab-case")]
 pub enum Status {
@@ -239,9 +231,7 @@ impl Violation {
     /// Appends `#` and a source location to the signature. Does nothing if the location is empty.
     #[must_use]
     pub fn with_location(mut self, location: &str) -> Violation {
-        if !location.is_empty() {
-            self.signature.push_location(location);
-        }
+        self.signature.push_location(location);
         self
     }
 

@@ -62,10 +62,8 @@ impl Query {
                 return error(term.offset, "no kind of event satisfies all of its conditions");
             }
             if self.terms[..=index].iter().any(|earlier| term.contradicts(earlier)) {
-                return error(
-                    term.offset,
-                    "its conditions must all hold for one event, but they can't",
-                );
+                let why = "its conditions must all hold for one event, but they can't";
+                return error(term.offset, why);
             }
         }
 
@@ -80,10 +78,8 @@ impl Query {
             if let Some(known) = vocabulary(&kinds)
                 && let Some(word) = words(text).find(|word| !known.contains(word))
             {
-                return error(
-                    term.offset,
-                    &format!("events of this kind never contain \"{word}\""),
-                );
+                let why = format!("events of this kind never contain \"{word}\"");
+                return error(term.offset, &why);
             }
         }
         Ok(())
