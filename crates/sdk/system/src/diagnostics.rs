@@ -309,7 +309,7 @@ pub fn format_truncated(value: impl fmt::Display, max_bytes: usize) -> String {
     impl fmt::Write for Bounded {
         fn write_str(&mut self, more: &str) -> fmt::Result {
             let room = if self.is_full { 0 } else { self.max_bytes - self.text.len() };
-            let kept = truncate(more, room);
+            let kept = &more[..more.floor_char_boundary(room)];
             self.text.push_str(kept);
             self.is_full |= kept.len() < more.len();
             if self.is_full { Err(fmt::Error) } else { Ok(()) }
@@ -321,16 +321,6 @@ pub fn format_truncated(value: impl fmt::Display, max_bytes: usize) -> String {
         out.text.push_str("...");
     }
     out.text
-}
-
-/// Returns the longest prefix of `text` that has at most `max_bytes` bytes.
-#[inline]
-pub(crate) fn truncate(text: &str, max_bytes: usize) -> &str {
-    let mut end = text.len().min(max_bytes);
-    while !text.is_char_boundary(end) {
-        end -= 1;
-    }
-    &text[..end]
 }
 
 #[cfg(test)]

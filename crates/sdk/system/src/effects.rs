@@ -115,12 +115,9 @@ impl<M> Effects<M> {
     ///
     /// Panics if any of `effects` is not a file effect.
     pub fn submit(&self, token: u64, effects: Vec<FileEffect>) {
-        let other = effects.iter().find(|effect| !effect.is_disk_effect());
-        assert!(
-            other.is_none(),
-            "cannot submit `{}`: only file effects can run in the background",
-            other.map_or("", Effect::name)
-        );
+        if let Some(other) = effects.iter().find(|effect| !effect.is_disk_effect()) {
+            panic!("cannot submit `{}`: only file effects can run in the background", other.name());
+        }
         self.push(Effect::Submit { token, effects });
     }
 

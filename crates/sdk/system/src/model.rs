@@ -10,6 +10,7 @@
 
 mod built_in;
 
+use std::borrow::Cow;
 use std::fmt;
 use std::panic::RefUnwindSafe;
 
@@ -160,9 +161,7 @@ impl<'a> ModelCall<'a> {
             return (state.cloned(), state.cloned());
         }
 
-        let state =
-            state.map_or(String::new(), |state| String::from_utf8_lossy(state).into_owned());
-        let (after, answer) = self.model.step(&state, self.kind.name, self.argument);
+        let (after, answer) = self.model.step(&text(state), self.kind.name, self.argument);
         let non_empty = |text: String| (!text.is_empty()).then(|| Value::from(text));
         (non_empty(after), non_empty(answer))
     }
@@ -171,11 +170,13 @@ impl<'a> ModelCall<'a> {
     /// `expected` result.
     #[must_use]
     pub fn results_match(&self, expected: Option<&Value>, answer: Option<&Value>) -> bool {
-        let text = |value: Option<&Value>| {
-            value.map_or(String::new(), |value| String::from_utf8_lossy(value).into_owned())
-        };
         expected == answer || self.model.accepts(&text(expected), &text(answer))
     }
+}
+
+/// Converts a state or a result to the text that a model works with, which is empty for `None`.
+fn text(value: Option<&Value>) -> Cow<'_, str> {
+    value.map_or("".into(), |value| String::from_utf8_lossy(value))
 }
 
 /// Splits a space-separated list into its items.

@@ -58,10 +58,7 @@ impl MessageName {
     #[inline]
     #[must_use]
     pub const fn new(name: &str) -> Option<Self> {
-        let mut len = if name.len() < Self::MAX_BYTES { name.len() } else { Self::MAX_BYTES };
-        while !name.is_char_boundary(len) {
-            len -= 1;
-        }
+        let len = name.floor_char_boundary(Self::MAX_BYTES);
 
         let mut bytes = [0; Self::MAX_BYTES];
         bytes.split_at_mut(len).0.copy_from_slice(name.as_bytes().split_at(len).0);
