@@ -28,11 +28,8 @@ impl ReplicatedState {
     /// Creates an empty state that uses the `custom` state machine, or the key-value store if
     /// `custom` is `None`.
     pub fn with_state_machine(custom: Option<StateMachineFactory>, max_sessions: u64) -> Self {
-        ReplicatedState::from_parts(
-            StateRouter::new(custom),
-            Sessions::new(max_sessions),
-            max_sessions,
-        )
+        let state = StateRouter::new(custom);
+        ReplicatedState { state, sessions: Sessions::new(max_sessions), max_sessions }
     }
 
     /// Applies the command at log index `index` and returns the reply for the client. If the
@@ -131,8 +128,7 @@ impl ReplicatedState {
 
     /// Asserts that restoring `data` reproduces the current state.
     fn assert_readable(&self, data: &[u8], conf_index: u64) {
-        let mut copy =
-            ReplicatedState::from_parts(self.state.empty(), Sessions::new(0), self.max_sessions);
+        let mut copy = ReplicatedState::with_state_machine(self.state.factory, self.max_sessions);
         let read = copy.restore(data);
         assert_eq!(read, Some(conf_index), "snapshot data cannot be restored");
         assert_eq!(
@@ -176,10 +172,6 @@ impl ReplicatedState {
         let (conf_index, machine) = ReplicatedState::from_reader(reader)?;
         *self = machine;
         Some(conf_index)
-    }
-
-    fn from_parts(state: StateRouter, sessions: Sessions, max_sessions: u64) -> Self {
-        ReplicatedState { state, sessions, max_sessions }
     }
 }
 

@@ -21,7 +21,7 @@ const CUSTOM: u8 = 1;
 pub(crate) struct StateRouter {
     pub(crate) store: KvStore,
     custom: Option<Box<dyn StateMachine>>,
-    factory: Option<StateMachineFactory>,
+    pub(crate) factory: Option<StateMachineFactory>,
 }
 
 impl StateRouter {
