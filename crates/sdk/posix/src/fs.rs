@@ -57,7 +57,7 @@ use squall_system::{
 pub use change::Change;
 use inode::Inode;
 pub use inode::{Handle, InodeId, Metadata};
-pub use open_file::{DirectoryEntry, OpenFile};
+pub use open_file::{DirectoryEntry, OpenFile, seek_target};
 pub use path::{Directory, Entry, Follow, Place};
 pub use queue::{DiskQueue, Finished, Submission};
 pub use squall_system::FileKind;
@@ -113,6 +113,7 @@ struct Mount {
 }
 
 /// The files of one node, from its start until it stops.
+#[derive(Default)]
 pub struct FileSystem {
     inodes: BTreeMap<InodeId, Inode>,
     last_inode: InodeId,
@@ -133,16 +134,7 @@ impl FileSystem {
     /// Creates a file system without volumes. `seed` determines the order of directory listings.
     #[must_use]
     pub fn new(seed: u64) -> Self {
-        FileSystem {
-            inodes: BTreeMap::new(),
-            last_inode: 1,
-            name_count: 0,
-            mounts: BTreeMap::new(),
-            orphans: Vec::new(),
-            watched: BTreeSet::new(),
-            mapped: BTreeSet::new(),
-            seed,
-        }
+        FileSystem { last_inode: 1, seed, ..FileSystem::default() }
     }
 
     /// Attaches an empty volume at a normalized absolute path, and returns its top-level directory.

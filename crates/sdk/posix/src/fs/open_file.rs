@@ -90,22 +90,10 @@ impl FileSystem {
         Ok(())
     }
 
-    /// Performs `lseek`, and returns the new offset. `SEEK_HOLE` finds only the end of the file, as
-    /// in Linux's generic implementation.
+    /// Performs `lseek`, and returns the [new offset](seek_target).
     pub fn seek(&self, file: &OpenFile, distance: i64, whence: i32) -> Result<u64> {
         let len = self.inode(file.inode()).contents.len();
-        let is_inside = u64::try_from(distance).is_ok_and(|offset| offset < len);
-        let offset = match whence {
-            libc::SEEK_SET => u64::try_from(distance).ok(),
-            libc::SEEK_CUR => file.offset().checked_add_signed(distance),
-            libc::SEEK_END => len.checked_add_signed(distance),
-            libc::SEEK_DATA | libc::SEEK_HOLE if !is_inside => return Err(Errno(ENXIO)),
-            libc::SEEK_DATA => Some(distance as u64),
-            libc::SEEK_HOLE => Some(len),
-            _ => None,
-        };
-
-        let offset = offset.filter(|offset| i64::try_from(*offset).is_ok()).ok_or(Errno(EINVAL))?;
+        let offset = seek_target(file.offset(), len, distance, whence)?;
         file.set_offset(offset);
         Ok(offset)
     }
@@ -133,4 +121,25 @@ impl FileSystem {
             next_offset: position + 1,
         }))
     }
+}
+
+/// Returns the offset to which `lseek` moves from `current`, in a file of `len` bytes. `SEEK_HOLE` finds
+/// only the end of the file, as in Linux's generic implementation.
+///
+/// # Errors
+///
+/// Fails as on Linux.
+pub fn seek_target(current: u64, len: u64, distance: i64, whence: i32) -> Result<u64> {
+    let is_inside = u64::try_from(distance).is_ok_and(|offset| offset < len);
+    let offset = match whence {
+        libc::SEEK_SET => u64::try_from(distance).ok(),
+        libc::SEEK_CUR => current.checked_add_signed(distance),
+        libc::SEEK_END => len.checked_add_signed(distance),
+        libc::SEEK_DATA | libc::SEEK_HOLE if !is_inside => return Err(Errno(ENXIO)),
+        libc::SEEK_DATA => Some(distance as u64),
+        libc::SEEK_HOLE => Some(len),
+        _ => None,
+    };
+
+    offset.filter(|offset| i64::try_from(*offset).is_ok()).ok_or(Errno(EINVAL))
 }

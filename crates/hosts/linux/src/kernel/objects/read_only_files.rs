@@ -8,6 +8,7 @@ use std::os::unix::ffi::OsStringExt;
 use std::os::unix::fs::FileExt;
 
 use libc::*;
+use squall_posix::fs::seek_target;
 
 use super::descriptor::{Object, Shared};
 use super::disk::Continuation;
@@ -84,19 +85,7 @@ impl ReadOnlyFile {
     }
 
     pub(crate) fn seek(&mut self, distance: i64, whence: i32) -> CallResult {
-        let len = self.status.len;
-        let target = match whence {
-            SEEK_SET => u64::try_from(distance).ok(),
-            SEEK_CUR => self.offset.checked_add_signed(distance),
-            SEEK_END => len.checked_add_signed(distance),
-            SEEK_DATA | SEEK_HOLE if distance as u64 >= len => return errno(ENXIO),
-            SEEK_DATA => Some(distance as u64),
-            SEEK_HOLE => Some(len),
-            _ => None,
-        };
-
-        self.offset =
-            target.filter(|offset| *offset <= i64::MAX as u64).ok_or(Break::Errno(EINVAL))?;
+        self.offset = seek_target(self.offset, self.status.len, distance, whence)?;
         Ok(self.offset)
     }
 }
