@@ -71,10 +71,8 @@ impl FileSystem {
 
     /// Takes the paths under which files were mapped from the disk, except for the files that are `still_mapped`.
     pub fn take_unmapped_files(&mut self, still_mapped: &BTreeSet<InodeId>) -> Vec<FilePath> {
-        let unmapped = self.mapped.iter().filter(|(id, _)| !still_mapped.contains(id));
-        let paths = unmapped.map(|(_, path)| path.clone()).collect();
-        self.mapped.retain(|(id, _)| still_mapped.contains(id));
-        paths
+        let unmapped = self.mapped.extract_if(.., |(id, _)| !still_mapped.contains(id));
+        unmapped.map(|(_, path)| path).collect()
     }
 
     /// Returns the real memory that the files which have been mapped take, in bytes. It depends on
