@@ -14,6 +14,7 @@ pub(crate) type Address = u64;
 pub(crate) type Fd = i32;
 
 /// The address of a `T` in a process.
+#[derive(Clone, Copy, Default)]
 pub(crate) struct Pointer<T> {
     pub(crate) address: Address,
     target: PhantomData<T>,
@@ -34,22 +35,8 @@ impl<T: Wire> Pointer<T> {
     }
 }
 
-impl<T> Clone for Pointer<T> {
-    fn clone(&self) -> Self {
-        *self
-    }
-}
-
-impl<T> Copy for Pointer<T> {}
-
-impl<T: Wire> Default for Pointer<T> {
-    fn default() -> Self {
-        Pointer::new(0)
-    }
-}
-
 /// A value with a fixed layout in a process's memory.
-pub(crate) trait Wire: Sized {
+pub(crate) trait Wire: Copy {
     const BYTES: usize;
 
     /// Removes a value from the front of `bytes`, which must be long enough.

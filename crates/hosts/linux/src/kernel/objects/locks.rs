@@ -150,8 +150,4 @@ impl Locks {
             !locks.is_empty()
         });
     }
-
-    pub(crate) fn clear(&mut self) {
-        self.0.clear();
-    }
 }

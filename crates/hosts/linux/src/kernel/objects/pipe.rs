@@ -27,6 +27,7 @@ impl Side {
     }
 }
 
+#[derive(Default)]
 struct Pipe {
     /// The inode number, which is the ID of one of the pipe's descriptions.
     id: OnceCell<u64>,
@@ -41,15 +42,7 @@ struct Pipe {
 
 impl Pipe {
     fn new() -> Rc<RefCell<Pipe>> {
-        Rc::new(RefCell::new(Pipe {
-            id: OnceCell::new(),
-            bytes: VecDeque::new(),
-            capacity: DEFAULT_CAPACITY,
-            readers: Side::default(),
-            writers: Side::default(),
-            read_edges: 0,
-            write_edges: 0,
-        }))
+        Rc::new(RefCell::new(Pipe { capacity: DEFAULT_CAPACITY, ..Pipe::default() }))
     }
 
     fn room(&self) -> usize {

@@ -8,6 +8,7 @@ use squall_system::Nanos;
 
 use super::descriptor::{DescriptorTable, Object};
 use super::futex::RobustList;
+use super::locks::Locks;
 use super::pipe::{PipeEnd, Pipes};
 use super::signal::{Actions, SignalQueue, Target};
 use super::timer::{SignalTimer, TimerId};
@@ -462,7 +463,7 @@ impl Kernel {
         self.processes.clear();
         self.zombies.clear();
         self.spins.clear();
-        self.locks.clear();
+        self.locks = Locks::default();
         self.segments = Segments::default();
         self.close_dropped_sockets();
     }

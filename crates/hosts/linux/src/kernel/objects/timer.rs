@@ -89,6 +89,7 @@ pub(crate) struct SignalTimer {
 }
 
 /// A timerfd.
+#[derive(Default)]
 pub(crate) struct TimerDescriptor {
     pub(crate) timer: Timer,
     /// The `CLOCK_*` ID to which absolute times refer.
@@ -130,14 +131,7 @@ pub(crate) struct TimerDescriptors(Vec<Weak<RefCell<TimerDescriptor>>>);
 
 impl TimerDescriptors {
     pub(crate) fn create(&mut self, clock: i32) -> Rc<RefCell<TimerDescriptor>> {
-        let descriptor = TimerDescriptor {
-            timer: Timer::default(),
-            clock,
-            expirations: 0,
-            cancels_on_jump: false,
-            is_canceled: false,
-            edges: 0,
-        };
+        let descriptor = TimerDescriptor { clock, ..TimerDescriptor::default() };
         let descriptor = Rc::new(RefCell::new(descriptor));
         self.0.retain(|other| other.strong_count() > 0);
         self.0.push(Rc::downgrade(&descriptor));
