@@ -8,10 +8,9 @@
 
 use std::fs::File;
 use std::io::{self, IoSlice, IoSliceMut};
-use std::os::fd::AsRawFd;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
-use std::ptr::{self, NonNull};
+use std::ptr;
 use std::sync::atomic::AtomicU64;
 use std::time::Duration;
 
@@ -63,25 +62,15 @@ pub(crate) fn spawn(command: &mut Command) -> io::Result<Pid> {
             for signal in 1..=64 {
                 libc::signal(signal, libc::SIG_DFL);
             }
-            for (resource, limit) in [(libc::RLIMIT_CORE, 0), (libc::RLIMIT_STACK, STACK_BYTES)] {
-                check(libc::setrlimit(
-                    resource,
-                    &libc::rlimit { rlim_cur: limit, rlim_max: limit },
-                ))?;
-            }
+            setrlimit(Resource::RLIMIT_CORE, 0, 0)?;
+            setrlimit(Resource::RLIMIT_STACK, STACK_BYTES, STACK_BYTES)?;
             check(libc::syscall(libc::SYS_close_range, 3, u32::MAX, libc::CLOSE_RANGE_CLOEXEC))?;
             // Containers refuse this, and many programs repeat their runs without it.
             libc::personality(libc::ADDR_NO_RANDOMIZE as _);
             // With huge pages, the memory that a process uses would depend on the host.
             check(libc::prctl(libc::PR_SET_THP_DISABLE, 1_u64, 0_u64, 0_u64, 0_u64))?;
 
-            check(libc::syscall(
-                libc::SYS_ptrace,
-                libc::PTRACE_TRACEME as c_long,
-                0_i64,
-                0_i64,
-                0_i64,
-            ))?;
+            ptrace::traceme()?;
             check(libc::prctl(libc::PR_SET_TSC, c_long::from(libc::PR_TSC_SIGSEGV)))?;
             check(libc::prctl(libc::PR_SET_NO_NEW_PRIVS, 1_i64, 0_i64, 0_i64, 0_i64)).map(drop)
         }
@@ -286,29 +275,17 @@ pub(crate) fn memory_file() -> io::Result<File> {
 }
 
 /// The first page of a file, mapped into this process.
-pub(crate) struct SharedPage(NonNull<[AtomicU64; PAGE_BYTES / 8]>);
+pub(crate) struct SharedPage(memmap2::MmapRaw);
 
 impl SharedPage {
     /// Maps the first page of `file`, which must be at least one page long.
     pub(crate) fn map(file: &File) -> io::Result<Self> {
-        let access = libc::PROT_READ | libc::PROT_WRITE;
-        let fd = file.as_raw_fd();
-        // SAFETY: The kernel chooses an unused address.
-        let page =
-            unsafe { libc::mmap(ptr::null_mut(), PAGE_BYTES, access, libc::MAP_SHARED, fd, 0) };
-        check(page as c_long)?;
-        Ok(SharedPage(NonNull::new(page.cast()).expect("a mapping is never at address 0")))
+        memmap2::MmapOptions::new().len(PAGE_BYTES).map_raw(file).map(SharedPage)
     }
 
     pub(crate) fn word(&self, index: usize) -> &AtomicU64 {
         // SAFETY: The page is mapped until `self` is dropped, and any bytes are valid atomics.
-        unsafe { &self.0.as_ref()[index] }
-    }
-}
-
-impl Drop for SharedPage {
-    fn drop(&mut self) {
-        // SAFETY: No reference into the page outlives `self`.
-        unsafe { libc::munmap(self.0.as_ptr().cast(), PAGE_BYTES) };
+        let words = unsafe { &*self.0.as_ptr().cast::<[AtomicU64; PAGE_BYTES / 8]>() };
+        &words[index]
     }
 }

@@ -7,11 +7,6 @@ use super::process::{ProcessId, Thread, ThreadId};
 use crate::abi::{Address, Pointer, structs};
 use crate::kernel::{Blocked, Break, Call, CallResult, Kernel, Wait, errno};
 
-// The parts of a futex that holds the ID of its owner.
-const HAS_WAITERS: u32 = 1 << 31;
-const OWNER_DIED: u32 = 1 << 30;
-const OWNER: u32 = OWNER_DIED - 1;
-
 /// The number of entries after which a robust list counts as circular.
 const MAX_ROBUST_FUTEXES: usize = 2048;
 
@@ -94,7 +89,7 @@ impl Kernel {
         deadline: Option<Nanos>,
     ) -> CallResult {
         let value = call.memory.read(futex.word)?;
-        match (value & OWNER) as ThreadId {
+        match (value & FUTEX_TID_MASK) as ThreadId {
             0 => {
                 call.memory.write(futex.word, &(value | call.thread as u32))?;
                 Ok(0)
@@ -102,7 +97,7 @@ impl Kernel {
             owner if owner == call.thread => errno(EDEADLK),
             owner if !self.threads.contains_key(&owner) => errno(ESRCH),
             _ => {
-                call.memory.write(futex.word, &(value | HAS_WAITERS))?;
+                call.memory.write(futex.word, &(value | FUTEX_WAITERS))?;
                 Err(Break::Wait(Wait::FutexLock(futex.key), deadline))
             }
         }
@@ -110,7 +105,7 @@ impl Kernel {
 
     /// Releases a priority-inheritance futex that the caller holds.
     pub(crate) fn unlock_futex(&mut self, call: Call, futex: Futex) -> CallResult {
-        if call.memory.read(futex.word)? & OWNER != call.thread as u32 {
+        if call.memory.read(futex.word)? & FUTEX_TID_MASK != call.thread as u32 {
             return errno(EPERM);
         }
 
@@ -124,7 +119,7 @@ impl Kernel {
         let waiters = self.blocked_calls(|_, blocked| blocked.wait == Wait::FutexLock(futex.key));
         let Some(next) = waiters.first() else { return 0 };
         self.conclude(next.call, Ok(0));
-        next.call.thread as u32 | HAS_WAITERS
+        next.call.thread as u32 | FUTEX_WAITERS
     }
 
     /// Marks the robust mutexes of a thread that has exited, and wakes those that wait for them or
@@ -142,9 +137,10 @@ impl Kernel {
                 let word = Pointer::new((entry & !1).wrapping_add_signed(list.futex_offset));
                 let Ok(value) = memory.read::<u32>(word) else { continue };
 
-                if value & OWNER == id as u32 {
+                if value & FUTEX_TID_MASK == id as u32 {
                     let futex = self.futex(thread.process, word, false);
-                    let value = self.pass_futex_on(futex) | value & HAS_WAITERS | OWNER_DIED;
+                    let value =
+                        self.pass_futex_on(futex) | value & FUTEX_WAITERS | FUTEX_OWNER_DIED;
                     let _ = memory.write(word, &value);
                     self.wake_futex(futex, u32::MAX, 1);
                 }
