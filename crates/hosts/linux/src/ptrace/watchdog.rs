@@ -10,11 +10,8 @@
 //! the run ends, or the kernel first steps the thread to a fixed place in its loop.
 
 use std::collections::BTreeMap;
-use std::fmt;
-use std::fs::File;
 use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
@@ -24,8 +21,8 @@ use std::time::Duration;
 
 use super::clock::SHARED_ADDRESS;
 use super::memory::{MEMORY_BYTES, Memory, Region};
+use super::page_table::PageTable;
 use super::sys::{self, PAGE_BYTES, Pid, Registers};
-use crate::abi::Wire;
 
 /// The CPU time that a thread may use between two system calls.
 pub(crate) const CPU_LIMIT: Duration = Duration::from_secs(30);
@@ -44,33 +41,20 @@ const MIN_PROGRESS: Duration = Duration::from_millis(250);
 const MIN_FAULTS: u64 = 1024;
 
 /// The reason why a thread must not continue.
+#[derive(Debug, thiserror::Error)]
 pub(crate) enum Runaway {
+    #[error("is in an endless loop without system calls")]
     Spinning,
     /// The handler for this signal returns to the fault without having changed anything.
+    #[error(
+        "is in an endless loop: its handler for signal {0} returns to the instruction that has \
+         failed"
+    )]
     Faulting(i32),
+    #[error("ran for {} s without making a system call", CPU_LIMIT.as_secs())]
     TooLong,
+    #[error("made its process use more than the machine's {} GiB of memory", MEMORY_BYTES >> 30)]
     TooLarge,
-}
-
-impl fmt::Display for Runaway {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Runaway::Spinning => write!(f, "is in an endless loop without system calls"),
-            Runaway::Faulting(signal) => write!(
-                f,
-                "is in an endless loop: its handler for signal {signal} returns to the instruction \
-                 that has failed"
-            ),
-            Runaway::TooLong => {
-                write!(f, "ran for {} s without making a system call", CPU_LIMIT.as_secs())
-            }
-            Runaway::TooLarge => write!(
-                f,
-                "made its process use more than the machine's {} GiB of memory",
-                MEMORY_BYTES >> 30
-            ),
-        }
-    }
 }
 
 /// The running thread, packed into one word. The host's IDs have at most 22 bits.
@@ -360,26 +344,19 @@ fn hash_registers(thread: Pid, registers: &Registers) -> u64 {
 
 /// Hashes the writable pages that a process has touched, apart from the clock.
 fn hash_memory(memory: Memory) -> io::Result<u64> {
-    const PAGE: u64 = PAGE_BYTES as u64;
-    const PRESENT_OR_SWAPPED: u64 = 0b11 << 62;
-    const PAGES_PER_READ: u64 = 1 << 16;
+    /// The number of bytes of a region whose entries are read from the page table at a time.
+    const SCANNED_BYTES: u64 = 256 << 20;
 
-    let page_map = File::open(format!("/proc/{}/pagemap", memory.0))?;
+    let table = PageTable::open(memory)?;
     let mut hasher = DefaultHasher::new();
 
     let is_own = |region: &Region| region.start != SHARED_ADDRESS;
     let regions = memory.regions().into_iter().filter(is_own);
     for region in regions.filter(|region| region.permissions.contains('w')) {
-        let end = region.end / PAGE;
-        for first in (region.start / PAGE..end).step_by(PAGES_PER_READ as usize) {
-            let mut entries = vec![0; (end - first).min(PAGES_PER_READ) as usize * u64::BYTES];
-            page_map.read_exact_at(&mut entries, first * u64::BYTES as u64)?;
-
-            let entries = entries.as_chunks().0.iter().copied().map(u64::from_le_bytes);
-            for (page, _) in
-                (first..).zip(entries).filter(|(_, entry)| entry & PRESENT_OR_SWAPPED != 0)
-            {
-                let contents = memory.read_bytes(page * PAGE, PAGE).unwrap_or_default();
+        for start in (region.start..region.end).step_by(SCANNED_BYTES as usize) {
+            for offset in table.used_pages(start, SCANNED_BYTES.min(region.end - start))? {
+                let page = start + offset;
+                let contents = memory.read_bytes(page, PAGE_BYTES as u64).unwrap_or_default();
                 (page, crc32fast::hash(&contents)).hash(&mut hasher);
             }
         }
