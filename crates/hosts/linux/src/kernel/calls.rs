@@ -6,6 +6,8 @@
 //!
 //! A call either behaves as on Linux, or fails as it would on a Linux without that feature.
 
+#![expect(clippy::too_many_arguments, reason = "a system call can have six")]
+
 mod aio;
 mod copying;
 mod descriptors;
@@ -92,14 +94,17 @@ impl<Arguments, H: Handler<Arguments>> Handler<Arguments> for InCwd<H> {
     }
 }
 
-/// An entry that passes fixed flags as the last argument of a method. For example, `pipe(fds)` is
+/// An entry that passes fixed values as the last arguments of a method. For example, `pipe(fds)` is
 /// `pipe2(fds, 0)`.
-struct WithFlags<Method>(Method, i32);
+struct WithLast<Method, const N: usize>(Method, [i32; N]);
 
-impl<Arguments, Method: Handler<Arguments>> Handler<Arguments> for WithFlags<Method> {
+impl<Arguments, Method: Handler<Arguments>, const N: usize> Handler<Arguments>
+    for WithLast<Method, N>
+{
     fn handle(&self, kernel: &mut Kernel, call: Call, mut args: [u64; 6]) -> CallResult {
-        let WithFlags(method, flags) = self;
-        args[const { Method::ARITY - 1 }] = *flags as u64;
+        let WithLast(method, values) = self;
+        let first = const { Method::ARITY - N };
+        args[first..Method::ARITY].copy_from_slice(&values.map(|value| value as u64));
         method.handle(kernel, call, args)
     }
 }

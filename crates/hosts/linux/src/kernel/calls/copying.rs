@@ -61,7 +61,6 @@ impl Kernel {
         self.copy(call, Transfer { input, output }, len, true)
     }
 
-    #[expect(clippy::too_many_arguments, reason = "the call has six")]
     pub(super) fn sys_splice(
         &mut self,
         call: Call,
@@ -81,7 +80,6 @@ impl Kernel {
         self.copy(call, Transfer { input, output }, len, flags & SPLICE_F_NONBLOCK == 0)
     }
 
-    #[expect(clippy::too_many_arguments, reason = "the call has six")]
     pub(super) fn sys_copy_file_range(
         &mut self,
         call: Call,

@@ -43,10 +43,6 @@ impl Kernel {
         Ok(0)
     }
 
-    pub(super) fn sys_dup(&mut self, call: Call, fd: Fd) -> CallResult {
-        self.sys_fcntl(call, fd, F_DUPFD, 0)
-    }
-
     pub(super) fn sys_dup2(&mut self, call: Call, old: Fd, new: Fd) -> CallResult {
         if old == new {
             return self.description(call, old).and(Ok(new as u64));

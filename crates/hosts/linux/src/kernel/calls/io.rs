@@ -14,7 +14,7 @@ use crate::ptrace::memory::Buffers;
 use crate::random::random_bytes;
 
 /// The offset with which `preadv2` and `pwritev2` use the description's own.
-const CURRENT_OFFSET: i64 = -1;
+pub(super) const CURRENT_OFFSET: i32 = -1;
 
 structs! {
     /// `struct signalfd_siginfo`.
@@ -98,16 +98,6 @@ impl Kernel {
         self.read(call, fd, &Buffers::single(call.memory, buffer, len), position(offset)?)
     }
 
-    pub(super) fn sys_readv(
-        &mut self,
-        call: Call,
-        fd: Fd,
-        parts: Pointer<IoVector>,
-        count: u64,
-    ) -> CallResult {
-        self.read(call, fd, &read_vectors(call, parts, count)?, None)
-    }
-
     pub(super) fn sys_preadv(
         &mut self,
         call: Call,
@@ -119,7 +109,6 @@ impl Kernel {
         self.read(call, fd, &read_vectors(call, parts, count)?, position(offset)?)
     }
 
-    #[expect(clippy::too_many_arguments, reason = "the call has six")]
     pub(super) fn sys_preadv2(
         &mut self,
         call: Call,
@@ -131,7 +120,7 @@ impl Kernel {
         flags: i32,
     ) -> CallResult {
         open_flags_for(flags)?;
-        let position = if offset == CURRENT_OFFSET { None } else { position(offset)? };
+        let position = if offset == i64::from(CURRENT_OFFSET) { None } else { position(offset)? };
         self.read(call, fd, &read_vectors(call, parts, count)?, position)
     }
 
@@ -157,16 +146,6 @@ impl Kernel {
         self.write(call, fd, &source, position(offset)?, 0)
     }
 
-    pub(super) fn sys_writev(
-        &mut self,
-        call: Call,
-        fd: Fd,
-        parts: Pointer<IoVector>,
-        count: u64,
-    ) -> CallResult {
-        self.write(call, fd, &Source::Memory(read_vectors(call, parts, count)?), None, 0)
-    }
-
     pub(super) fn sys_pwritev(
         &mut self,
         call: Call,
@@ -179,7 +158,6 @@ impl Kernel {
         self.write(call, fd, &source, position(offset)?, 0)
     }
 
-    #[expect(clippy::too_many_arguments, reason = "the call has six")]
     pub(super) fn sys_pwritev2(
         &mut self,
         call: Call,
@@ -190,7 +168,7 @@ impl Kernel {
         _offset_high: u64,
         flags: i32,
     ) -> CallResult {
-        let position = if offset == CURRENT_OFFSET { None } else { position(offset)? };
+        let position = if offset == i64::from(CURRENT_OFFSET) { None } else { position(offset)? };
         let source = Source::Memory(read_vectors(call, parts, count)?);
         self.write(call, fd, &source, position, open_flags_for(flags)?)
     }

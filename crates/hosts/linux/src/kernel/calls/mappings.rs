@@ -36,7 +36,6 @@ impl Mapping {
 }
 
 impl Kernel {
-    #[expect(clippy::too_many_arguments, reason = "the call has six")]
     pub(super) fn sys_mmap(
         &mut self,
         call: Call,

@@ -127,7 +127,6 @@ impl Control {
 }
 
 impl Kernel {
-    #[expect(clippy::too_many_arguments, reason = "the call has six")]
     pub(super) fn sys_sendto(
         &mut self,
         call: Call,
@@ -168,9 +167,7 @@ impl Kernel {
         count: u32,
         flags: i32,
     ) -> CallResult {
-        self.transfer_batch(call, entries, count, flags, |kernel, header, flags| {
-            kernel.sys_sendmsg(call, fd, header, flags)
-        })
+        self.transfer_batch(call, fd, entries, count, flags, Kernel::sys_sendmsg)
     }
 
     /// Waits only for the first message, as if `MSG_WAITFORONE` were always set.
@@ -182,25 +179,24 @@ impl Kernel {
         count: u32,
         flags: i32,
     ) -> CallResult {
-        self.transfer_batch(call, entries, count, flags, |kernel, header, flags| {
-            kernel.sys_recvmsg(call, fd, header, flags)
-        })
+        self.transfer_batch(call, fd, entries, count, flags, Kernel::sys_recvmsg)
     }
 
     /// Transfers messages until one would have to wait, and returns their number.
     fn transfer_batch(
         &mut self,
         call: Call,
+        fd: Fd,
         entries: Pointer<BatchEntry>,
         count: u32,
         flags: i32,
-        transfer: impl Fn(&mut Kernel, Pointer<MessageHeader>, i32) -> CallResult,
+        transfer: fn(&mut Kernel, Call, Fd, Pointer<MessageHeader>, i32) -> CallResult,
     ) -> CallResult {
         let count = u64::from(count.min(UIO_MAXIOV as u32));
         for index in 0..count {
             let entry = entries.at(index);
             let flags = if index == 0 { flags } else { flags | MSG_DONTWAIT | MSG_NOSIGNAL };
-            let len = match transfer(self, Pointer::new(entry.address), flags) {
+            let len = match transfer(self, call, fd, Pointer::new(entry.address), flags) {
                 Err(Break::Errno(_)) if index > 0 => return Ok(index),
                 result => result? as u32,
             };
@@ -340,7 +336,6 @@ impl Kernel {
         Ok(len)
     }
 
-    #[expect(clippy::too_many_arguments, reason = "the call has six")]
     pub(super) fn sys_recvfrom(
         &mut self,
         call: Call,

@@ -8,7 +8,7 @@ use squall_system::{Nanos, Random};
 
 use super::{check_flags, read_time};
 use crate::abi::signal::SignalSet;
-use crate::abi::{Address, Fd, Pointer, Time, Timespec, Timeval, structs};
+use crate::abi::{Address, Fd, Pointer, Time, Timespec, structs};
 use crate::kernel::objects::descriptor::{Interest, Interests, Object};
 use crate::kernel::{Attempt, Break, Call, CallResult, Kernel, errno};
 
@@ -31,13 +31,6 @@ structs! {
         mask: Pointer<SignalSet>,
         len: u64,
     }
-}
-
-/// The addresses of the three bit sets of a `select`, any of which may be null.
-struct DescriptorSets {
-    readers: Address,
-    writers: Address,
-    exceptions: Address,
 }
 
 /// Converts a timeout, of which a negative one stands for none.
@@ -233,19 +226,6 @@ impl Kernel {
         }
     }
 
-    pub(super) fn sys_select(
-        &mut self,
-        call: Call,
-        count: i32,
-        readers: Address,
-        writers: Address,
-        exceptions: Address,
-        timeout: Pointer<Timeval>,
-    ) -> CallResult {
-        self.select(call, count, &DescriptorSets { readers, writers, exceptions }, timeout)
-    }
-
-    #[expect(clippy::too_many_arguments, reason = "the call has six")]
     pub(super) fn sys_pselect6(
         &mut self,
         call: Call,
@@ -258,24 +238,27 @@ impl Kernel {
     ) -> CallResult {
         self.use_signal_mask(call, call.memory.read_optional(mask)?.unwrap_or_default().mask)?;
         self.thread_mut(call).call_state.remaining = timeout;
-        self.select(call, count, &DescriptorSets { readers, writers, exceptions }, timeout)
+        self.sys_select(call, count, readers, writers, exceptions, timeout)
     }
 
-    fn select(
+    /// Handles `select`. Any of the three bit sets may be null.
+    pub(super) fn sys_select<T: Time>(
         &mut self,
         call: Call,
         count: i32,
-        sets: &DescriptorSets,
-        time: Pointer<impl Time>,
+        readers: Address,
+        writers: Address,
+        exceptions: Address,
+        time: Pointer<T>,
     ) -> CallResult {
         let timeout = read_time(call, time)?;
         let limit = self.process(call).limits[RLIMIT_NOFILE as usize].hard;
         let count = u64::try_from(count).map_err(|_| Break::Errno(EINVAL))?.min(limit) as usize;
 
         let sets = [
-            (sets.readers, POLLIN | POLLHUP | POLLERR),
-            (sets.writers, POLLOUT | POLLERR),
-            (sets.exceptions, POLLPRI),
+            (readers, POLLIN | POLLHUP | POLLERR),
+            (writers, POLLOUT | POLLERR),
+            (exceptions, POLLPRI),
         ];
 
         let mut ready = 0;

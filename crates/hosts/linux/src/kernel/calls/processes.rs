@@ -239,10 +239,6 @@ impl Kernel {
         Ok(self.process(call).family.parent as u64)
     }
 
-    pub(super) fn sys_getpgrp(&mut self, call: Call) -> CallResult {
-        self.sys_getpgid(call, 0)
-    }
-
     pub(super) fn sys_getpgid(&mut self, call: Call, id: ProcessId) -> CallResult {
         Ok(self.family_of(id_or_caller(call, id)).ok_or(Break::Errno(ESRCH))?.group as u64)
     }

@@ -330,17 +330,15 @@ impl Kernel {
         value: Address,
         len: Pointer<u32>,
     ) -> CallResult {
-        let mut bytes = self.open_descriptor(call, fd)?.with_socket(|socket| match level {
-            SOL_SOCKET => self.socket_option(socket, name),
-            IPPROTO_TCP if name == TCP_INFO => {
-                check_level(socket, level)?;
-                let Family::Inet(socket) = &socket.family else { return errno(ENOPROTOOPT) };
-                let state = socket.state_code(&self.net);
-                Ok(ConnectionInfo { state, ..ConnectionInfo::default() }.encode())
-            }
-            _ => {
-                check_level(socket, level)?;
-                Ok(socket.options.get(level, name)?)
+        let mut bytes = self.open_descriptor(call, fd)?.with_socket(|socket| {
+            check_level(socket, level)?;
+            match (level, &socket.family) {
+                (SOL_SOCKET, _) => self.socket_option(socket, name),
+                (IPPROTO_TCP, Family::Inet(inet)) if name == TCP_INFO => {
+                    let state = inet.state_code(&self.net);
+                    Ok(ConnectionInfo { state, ..ConnectionInfo::default() }.encode())
+                }
+                _ => Ok(socket.options.get(level, name)?),
             }
         })?;
 

@@ -12,8 +12,6 @@ use crate::kernel::{Break, Call, CallResult, Kernel, Wait, errno};
 /// How long `sched_yield` sleeps, so that time passes while a thread waits in a loop of yields.
 const YIELD: Nanos = 50 * MICROSECOND;
 
-const FUTEX_LOCK_PI2: i32 = 13;
-
 impl Kernel {
     pub(super) fn sys_gettid(&mut self, call: Call) -> CallResult {
         Ok(call.thread as u64)
@@ -51,7 +49,6 @@ impl Kernel {
     }
 
     /// `timeout_or_limit` is a pointer for the operations that wait, and otherwise a second limit.
-    #[expect(clippy::too_many_arguments, reason = "the call has six")]
     pub(super) fn sys_futex(
         &mut self,
         call: Call,

@@ -358,15 +358,9 @@ impl Kernel {
         fd: Fd,
         result: Pointer<Setting<Timespec>>,
     ) -> CallResult {
-        let descriptor = self.timer_descriptor(call, fd)?;
-        exchange(
-            call,
-            &mut descriptor.borrow_mut().timer,
-            self.now(),
-            Origin::RELATIVE,
-            Pointer::default(),
-            result,
-        )
+        let timer = self.timer_descriptor(call, fd)?.borrow().timer;
+        call.memory.write_optional(result, &setting_of(&timer, self.now()))?;
+        Ok(0)
     }
 
     fn timer_descriptor(&self, call: Call, fd: Fd) -> CallResult<Rc<RefCell<TimerDescriptor>>> {
@@ -386,14 +380,16 @@ struct Origin {
 }
 
 impl Origin {
-    const RELATIVE: Origin = Origin { present: 0, is_wall_time: false };
-
     fn new(is_absolute: bool, clock: i32, reading: Nanos) -> Self {
         if !is_absolute {
-            return Origin::RELATIVE;
+            return Origin { present: 0, is_wall_time: false };
         }
         Origin { present: reading, is_wall_time: is_wall_clock(clock) }
     }
+}
+
+fn setting_of<T: Time>(timer: &Timer, now: Nanos) -> Setting<T> {
+    [timer.interval, timer.remaining(now)].map(T::from_nanos)
 }
 
 /// Writes a timer's setting to `old`, and replaces it with `new`. Either pointer may be null.
@@ -405,7 +401,7 @@ fn exchange<T: Time>(
     new: Pointer<Setting<T>>,
     old: Pointer<Setting<T>>,
 ) -> CallResult {
-    let previous = [timer.interval, timer.remaining(now)].map(T::from_nanos);
+    let previous = setting_of(timer, now);
     if let Some([interval, first]) = call.memory.read_optional(new)? {
         let interval = interval.to_nanos().ok_or(Break::Errno(EINVAL))?;
         let first = first.to_nanos().ok_or(Break::Errno(EINVAL))?;
