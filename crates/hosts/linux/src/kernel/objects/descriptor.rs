@@ -229,13 +229,16 @@ impl Kernel {
         true
     }
 
+    /// Returns the descriptors of all processes.
+    pub(crate) fn all_descriptors(&self) -> impl Iterator<Item = &Descriptor> {
+        self.processes.values().flat_map(|process| process.descriptors.open.values())
+    }
+
     /// Estimates the memory that the descriptors of all processes take, apart from the network's.
     pub(crate) fn descriptor_footprint(&self) -> usize {
         let mut seen = BTreeSet::new();
         let mut bytes = 0;
-        for (_, descriptor) in
-            self.processes.values().flat_map(|process| process.descriptors.iter())
-        {
+        for descriptor in self.all_descriptors() {
             let description = descriptor.description.borrow();
             bytes += size_of::<Descriptor>();
             if seen.insert(description.id) {

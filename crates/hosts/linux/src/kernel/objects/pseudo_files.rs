@@ -461,9 +461,7 @@ impl Kernel {
     fn socket_table(&self, protocol: Protocol) -> String {
         // Several descriptors can refer to one socket.
         let mut rows = BTreeMap::new();
-        for (_, descriptor) in
-            self.processes.values().flat_map(|process| process.descriptors.iter())
-        {
+        for descriptor in self.all_descriptors() {
             if let Ok(description) = descriptor.description.try_borrow()
                 && let Object::Socket(Socket { family: socket::Family::Inet(socket), .. }) =
                     &description.object
