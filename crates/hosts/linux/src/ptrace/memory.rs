@@ -12,13 +12,15 @@ pub(crate) const MAX_COPY_BYTES: u64 = 64 << 20;
 /// An error indicating that the process passed an invalid address.
 pub(crate) struct BadAddress;
 
+type Result<T> = std::result::Result<T, BadAddress>;
+
 /// The address space of a process.
 #[derive(Clone, Copy)]
 pub(crate) struct Memory(pub(crate) Pid);
 
 impl Memory {
     /// Reads `len` bytes, or [`MAX_COPY_BYTES`] if that is less.
-    pub(crate) fn read_bytes(self, address: Address, len: u64) -> Result<Vec<u8>, BadAddress> {
+    pub(crate) fn read_bytes(self, address: Address, len: u64) -> Result<Vec<u8>> {
         let mut bytes = vec![0; len.min(MAX_COPY_BYTES) as usize];
         if len > 0 && sys::read_memory(self.0, address, &mut bytes).ok() != Some(bytes.len()) {
             return Err(BadAddress);
@@ -30,7 +32,7 @@ impl Memory {
         u64::decode(&self.read_bytes(address, u64::BYTES as u64).ok()?)
     }
 
-    pub(crate) fn write_bytes(self, address: Address, bytes: &[u8]) -> Result<(), BadAddress> {
+    pub(crate) fn write_bytes(self, address: Address, bytes: &[u8]) -> Result<()> {
         if !bytes.is_empty() && sys::write_memory(self.0, address, bytes).ok() != Some(bytes.len())
         {
             return Err(BadAddress);
@@ -39,7 +41,7 @@ impl Memory {
     }
 
     /// Reads a C string. Returns only the first page of a longer one.
-    pub(crate) fn read_string(self, address: Address) -> Result<Vec<u8>, BadAddress> {
+    pub(crate) fn read_string(self, address: Address) -> Result<Vec<u8>> {
         let mut bytes = vec![0; PAGE_BYTES];
         let len = sys::read_memory(self.0, address, &mut bytes).map_err(|_| BadAddress)?;
 
@@ -51,46 +53,31 @@ impl Memory {
         Ok(bytes)
     }
 
-    pub(crate) fn read<T: Wire>(self, pointer: Pointer<T>) -> Result<T, BadAddress> {
+    pub(crate) fn read<T: Wire>(self, pointer: Pointer<T>) -> Result<T> {
         let bytes = self.read_bytes(pointer.address, T::BYTES as u64)?;
         T::decode(&bytes).ok_or(BadAddress)
     }
 
     /// Like [`read`](Self::read), but returns `None` for a null pointer.
-    pub(crate) fn read_optional<T: Wire>(
-        self,
-        pointer: Pointer<T>,
-    ) -> Result<Option<T>, BadAddress> {
+    pub(crate) fn read_optional<T: Wire>(self, pointer: Pointer<T>) -> Result<Option<T>> {
         if pointer.is_null() { Ok(None) } else { self.read(pointer).map(Some) }
     }
 
-    pub(crate) fn read_array<T: Wire>(
-        self,
-        start: Pointer<T>,
-        count: u64,
-    ) -> Result<Vec<T>, BadAddress> {
+    pub(crate) fn read_array<T: Wire>(self, start: Pointer<T>, count: u64) -> Result<Vec<T>> {
         let bytes = self.read_bytes(start.address, count.saturating_mul(T::BYTES as u64))?;
         Ok(bytes.chunks_exact(T::BYTES).filter_map(T::decode).collect())
     }
 
-    pub(crate) fn write<T: Wire>(self, pointer: Pointer<T>, value: &T) -> Result<(), BadAddress> {
+    pub(crate) fn write<T: Wire>(self, pointer: Pointer<T>, value: &T) -> Result<()> {
         self.write_bytes(pointer.address, &value.encode())
     }
 
     /// Like [`write`](Self::write), but does nothing for a null pointer.
-    pub(crate) fn write_optional<T: Wire>(
-        self,
-        pointer: Pointer<T>,
-        value: &T,
-    ) -> Result<(), BadAddress> {
+    pub(crate) fn write_optional<T: Wire>(self, pointer: Pointer<T>, value: &T) -> Result<()> {
         if pointer.is_null() { Ok(()) } else { self.write(pointer, value) }
     }
 
-    pub(crate) fn write_array<T: Wire>(
-        self,
-        start: Pointer<T>,
-        values: &[T],
-    ) -> Result<(), BadAddress> {
+    pub(crate) fn write_array<T: Wire>(self, start: Pointer<T>, values: &[T]) -> Result<()> {
         let mut bytes = Vec::with_capacity(values.len() * T::BYTES);
         values.iter().for_each(|value| value.put(&mut bytes));
         self.write_bytes(start.address, &bytes)
@@ -136,7 +123,7 @@ impl Buffers {
     }
 
     /// Returns at most `len` bytes from `offset` on.
-    pub(crate) fn gather(&self, offset: u64, len: u64) -> Result<Vec<u8>, BadAddress> {
+    pub(crate) fn gather(&self, offset: u64, len: u64) -> Result<Vec<u8>> {
         let mut bytes = Vec::new();
         for piece in self.pieces(offset, len.min(self.len().saturating_sub(offset))) {
             bytes.append(&mut self.memory.read_bytes(piece.address, piece.len)?);
@@ -145,7 +132,7 @@ impl Buffers {
     }
 
     /// Copies as much of `bytes` as fits to `offset`, and returns that length.
-    pub(crate) fn scatter(&self, offset: u64, bytes: &[u8]) -> Result<u64, BadAddress> {
+    pub(crate) fn scatter(&self, offset: u64, bytes: &[u8]) -> Result<u64> {
         let mut copied = 0;
         for piece in self.pieces(offset, bytes.len() as u64) {
             let end = copied + piece.len as usize;

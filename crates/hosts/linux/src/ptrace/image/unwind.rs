@@ -33,13 +33,10 @@ pub(super) fn caller(
         .unwind_info_for_address(&bases, &mut context, address, EhFrame::cie_from_offset)
         .ok()?;
 
-    let stack = match *rules.cfa() {
-        CfaRule::RegisterAndOffset { register: X86_64::RSP, offset } => {
-            frame.stack.wrapping_add_signed(offset)
-        }
-        CfaRule::RegisterAndOffset { register: X86_64::RBP, offset } => {
-            frame.base.wrapping_add_signed(offset)
-        }
+    let CfaRule::RegisterAndOffset { register, offset } = *rules.cfa() else { return None };
+    let stack = match register {
+        X86_64::RSP => frame.stack.wrapping_add_signed(offset),
+        X86_64::RBP => frame.base.wrapping_add_signed(offset),
         _ => return None,
     };
     let base = match rules.register(X86_64::RBP) {
