@@ -90,12 +90,10 @@ function renderLogs({ run, cursor, followsViolation }) {
   find('#log-title').textContent = indexes.includes(focus) ? `Logs around index ${focus}` : 'End of the logs';
   const terms = new Map(states.map(([id, state]) => [id, indexes.map((index) => termOf(state, index))]));
   const differ = indexes.map((_, at) => new Set([...terms.values()].map((of) => of[at]).filter(Boolean)).size > 1);
-  const head = element('tr');
-  head.append(element('td'), ...indexes.map((index) =>
-    element('th', index, { scope: 'col', class: index === focus ? 'focus' : '' })));
+  const headings = indexes.map((index) => element('th', index, { scope: 'col', class: index === focus ? 'focus' : '' }));
+  const head = element('tr', [element('td'), ...headings]);
   const rows = states.map(([id, state]) => {
-    const row = element('tr');
-    row.append(element('th', id, { scope: 'row' }));
+    const row = element('tr', [element('th', id, { scope: 'row' })]);
     const end = state.last?.[0];
     if (end < indexes[0]) {
       row.append(element('td', `← ends at index ${end}`, { class: 'behind', colspan: indexes.length }));

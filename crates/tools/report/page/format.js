@@ -96,11 +96,13 @@ function actor(run, pos) {
 }
 
 /**
- * Creates an element. `text` is set as text content, so data from a run is never parsed as HTML.
+ * Creates an element whose `content` is a text, or an array of elements and texts. Data from a run
+ * is never parsed as HTML.
  */
-function element(name, text, attributes = {}) {
+function element(name, content, attributes = {}) {
   const created = document.createElement(name);
-  if (text !== undefined) created.textContent = text;
+  if (Array.isArray(content)) created.append(...content);
+  else if (content !== undefined) created.textContent = content;
   for (const [key, value] of Object.entries(attributes)) created.setAttribute(key, value);
   return created;
 }

@@ -33,12 +33,8 @@ const KEYS_MAX = 200;
 
 function bindKeys(page) {
   find('#help tbody').replaceChildren(...SHORTCUTS.map(([key, text]) => {
-    const row = element('tr');
     const name = { ArrowLeft: '←', ArrowRight: '→', ArrowUp: '↑', ArrowDown: '↓' }[key] ?? key;
-    const cell = element('td');
-    cell.append(element('kbd', name));
-    row.append(cell, element('td', text));
-    return row;
+    return element('tr', [element('td', [element('kbd', name)]), element('td', text)]);
   }));
   document.addEventListener('keydown', (event) => {
     if (event.ctrlKey || event.metaKey || event.altKey || find('#help').open) return;

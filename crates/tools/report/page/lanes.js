@@ -5,11 +5,6 @@
 /** Half the height of the bar for each role, in pixels. */
 const HALF_HEIGHT = { leader: 8, candidate: 6, 'pre-candidate': 5, follower: 3, learner: 3 };
 
-/** Returns half the height of the bar for a state, or 0 if the node is down. */
-function halfHeight(state) {
-  return state?.up ? HALF_HEIGHT[state.role] ?? 3 : 0;
-}
-
 /** Yields the visible runs of consecutive states that `same` considers equal. */
 function* segments(pen, states, same) {
   const { count } = pen.axis.run;
@@ -18,7 +13,7 @@ function* segments(pen, states, same) {
     while (next < states.length && same(states[at], states[next])) next++;
     const from = pen.xOf(states[at].pos);
     const to = next < states.length ? pen.xOf(states[next].pos) : pen.xOf(count - 1);
-    if (to >= pen.left && from <= pen.right) yield { state: states[at], from, to, isFirst: at === 0 };
+    if (to >= pen.left && from <= pen.right) yield { state: states[at], from, to };
     at = next;
   }
 }
@@ -41,7 +36,7 @@ function drawLane(pen, id, y) {
 function drawRole(pen, state, from, to, y) {
   const { c } = pen;
   // A server may not reveal its role, and must not look like a follower then.
-  const half = state.role ? halfHeight(state) : 1;
+  const half = state.role ? HALF_HEIGHT[state.role] ?? 3 : 1;
   const width = Math.max(1, to - from);
   c.fillStyle = termColor(state.term);
   if (state.role === 'learner') {
@@ -54,10 +49,7 @@ function drawRole(pen, state, from, to, y) {
   c.fillRect(from, y - half, width, 2 * half);
   c.globalAlpha = 1;
   if (!state.role?.endsWith('candidate')) return;
-  c.save();
-  c.beginPath();
-  c.rect(from, y - half, width, 2 * half);
-  c.clip();
+  pen.clip(from, y - half, width, 2 * half);
   for (let x = from - 2 * half; x < to; x += 6) {
     pen.line(pen.ink.paper, 2, [], [x, y + half], [x + 2 * half, y - half]);
   }

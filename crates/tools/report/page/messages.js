@@ -6,29 +6,25 @@ const LINES_MAX = 8000;
 /** Above this many messages per pixel, individual lines are indistinguishable. */
 const PER_PIXEL_MAX = 3;
 
-/** Returns the indexes of the messages that are in view and not filtered out. */
-function messagesInView(pen) {
-  const { page, axis } = pen;
-  const { messages, count } = axis.run;
-  const found = [];
-  for (let at = 0; at < messages.from.length; at++) {
-    const [sent, ended] = [messages.sent[at], messages.ended[at]];
-    const begin = axis.at[sent < 0 ? ended : sent];
-    const end = axis.at[ended < 0 ? sent : ended];
-    if (begin > page.to || end < page.from) continue;
-    if (page.shows(at)) found.push(at);
-  }
-  return found;
+/** Returns the position of the first event of a message that is in the report. */
+const firstPos = ({ sent, ended }) => (sent < 0 ? ended : sent);
+
+/** Returns the position of the last event of a message that is in the report. */
+const lastPos = ({ sent, ended }) => (ended < 0 ? sent : ended);
+
+/** Returns the messages that are in view and not filtered out. */
+function messagesInView({ page, axis }) {
+  const isInView = (message) => axis.at[firstPos(message)] <= page.to && axis.at[lastPos(message)] >= page.from;
+  return axis.run.messages.filter((message) => isInView(message) && page.shows(message));
 }
 
 function drawMessages(pen, lanes) {
   const shown = messagesInView(pen);
   const linesMax = Math.min(LINES_MAX, PER_PIXEL_MAX * (pen.right - pen.left));
-  pen.tier = shown.length <= ARROWS_MAX ? 'arrows' : shown.length <= linesMax ? 'lines' : 'density';
-  if (pen.tier === 'density') drawDensity(pen, lanes, shown);
-  else shown.forEach((at) => drawMessage(pen, lanes, at, pen.tier === 'arrows'));
-  if (pen.tier === 'arrows') labelMessages(pen, lanes, shown);
-  return pen.tier === 'arrows' ? shown : [];
+  const tier = shown.length <= ARROWS_MAX ? 'arrows' : shown.length <= linesMax ? 'lines' : 'density';
+  if (tier === 'density') drawDensity(pen, lanes, shown);
+  else shown.forEach((message) => drawMessage(pen, lanes, message, tier === 'arrows'));
+  if (tier === 'arrows') labelMessages(pen, lanes, shown);
 }
 
 /** The horizontal distance in pixels within which a label could be taken for another arrow's. */
@@ -36,8 +32,8 @@ const LABEL_CLEARANCE = 12;
 
 /** Labels the arrows that have room next to them. Causes of the violation take priority. */
 function labelMessages(pen, lanes, shown) {
-  const { messages, events } = pen.axis.run;
-  const arrows = shown.map((at) => ({ at, ...endsOf(pen, lanes, at) }));
+  const { events } = pen.axis.run;
+  const arrows = shown.map((message) => ({ message, ...endsOf(pen, lanes, message) }));
   const xAt = ({ begin, end }, y) => begin[0] + ((y - begin[1]) / (end[1] - begin[1])) * (end[0] - begin[0]);
   const rows = lanes.map(({ y }) => y).sort((one, other) => one - other);
   // Arrows in a burst have no room, and comparing them with each other would be slow.
@@ -45,8 +41,8 @@ function labelMessages(pen, lanes, shown) {
   const crowds = new Map();
   arrows.forEach((arrow) => crowds.set(columnOf(arrow), (crowds.get(columnOf(arrow)) ?? 0) + 1));
   for (const arrow of arrows.filter((arrow) => crowds.get(columnOf(arrow)) <= (shown.length > 200 ? 4 : 40))) {
-    const [sent, ended] = [messages.sent[arrow.at], messages.ended[arrow.at]];
-    const text = messageLabel(events[sent < 0 ? ended : sent]);
+    const { sent, ended } = arrow.message;
+    const text = messageLabel(events[firstPos(arrow.message)]);
     const spans = ({ begin, end }, y) => (y - begin[1]) * (y - end[1]) < 0;
     // Try each gap between two lanes, on the side of the arrow that no other arrow crosses.
     const heights = rows.slice(1).flatMap((y, at) => [0.5, 0.3, 0.7].map((part) => rows[at] + (y - rows[at]) * part));
@@ -70,47 +66,37 @@ function messageLabel({ name, type, term, d = {} }) {
 }
 
 /** Returns the start and end points of a message, in pixels. */
-function endsOf(pen, lanes, at) {
-  const { messages } = pen.axis.run;
-  const [sent, ended] = [messages.sent[at], messages.ended[at]];
-  const [from, to] = [lanes[messages.from[at]], lanes[messages.to[at]]];
+function endsOf(pen, lanes, message) {
+  const { sent, ended, lost } = message;
+  const [from, to] = [lanes[message.from], lanes[message.to]];
   const down = to.y > from.y ? 1 : -1;
-  const begin = [pen.xOf(sent < 0 ? ended : sent), from.y + down * 9];
-  const end = [pen.xOf(ended < 0 ? sent : ended), to.y - down * 9];
-  if (!messages.lost[at] && sent >= 0 && ended >= 0) return { begin, end };
+  const begin = [pen.xOf(firstPos(message)), from.y + down * 9];
+  const end = [pen.xOf(lastPos(message)), to.y - down * 9];
+  if (!lost && sent >= 0 && ended >= 0) return { begin, end };
   // Draw an undelivered message as a short stub that points toward its receiver.
   return { begin, end: [begin[0] + 8, begin[1] + down * 24], isStub: sent >= 0 };
 }
 
-function drawMessage(pen, lanes, at, hasHead) {
+function drawMessage(pen, lanes, message, hasHead) {
   const { c, ink, page } = pen;
-  const { messages } = pen.axis.run;
-  const { begin, end, isStub } = endsOf(pen, lanes, at);
-  const category = messages.category[at];
-  const isCause = page.causes.has(messages.ended[at]) || page.causes.has(messages.sent[at]);
-  const color = isCause ? ink.ink : category === Category.vote ? termColor(messages.term[at]) : ink.message;
+  const { sent, ended, category, term, duplicate, reordered } = message;
+  const { begin, end, isStub } = endsOf(pen, lanes, message);
+  const isCause = page.causes.has(ended) || page.causes.has(sent);
+  const color = isCause ? ink.ink : category === Category.vote ? termColor(term) : ink.message;
   c.globalAlpha = isCause ? 0.9 : category === Category.vote ? 0.9 : category === Category.heartbeat ? 0.3 : 0.55;
   const dash = category === Category.response || category === Category.heartbeat ? [3, 3] : [];
   const width = isCause ? 1.6 : category === Category.vote || category === Category.snapshot ? 1.5 : 1;
   pen.line(color, width, dash, begin, end);
   if (category === Category.snapshot) pen.line(color, 1, [], [begin[0] + 3, begin[1]], [end[0] + 3, end[1]]);
   if (isStub) drawCross(pen, end, color);
-  else if (hasHead) drawHead(pen, begin, end, color, messages.duplicate[at]);
-  if (hasHead && messages.reordered[at] && !messages.duplicate[at]) drawDot(pen, end, color);
+  else if (hasHead) drawHead(pen, begin, end, color, duplicate);
+  if (hasHead && reordered && !duplicate) pen.dot(color, 3.5, ...end);
   c.globalAlpha = 1;
 }
 
 function drawCross(pen, [x, y], color) {
   pen.line(color, 1.5, [], [x - 3, y - 3], [x + 3, y + 3]);
   pen.line(color, 1.5, [], [x - 3, y + 3], [x + 3, y - 3]);
-}
-
-/** Draws the dot that marks a reordered message. */
-function drawDot(pen, [x, y], color) {
-  pen.c.fillStyle = color;
-  pen.c.beginPath();
-  pen.c.arc(x, y, 3.5, 0, 7);
-  pen.c.fill();
 }
 
 /** Draws an arrowhead, which is open for a duplicate delivery. */
@@ -130,13 +116,12 @@ function drawHead(pen, from, to, color, isOpen) {
 /** Draws a histogram of sent messages below each node's bar. */
 function drawDensity(pen, lanes, shown) {
   const { c, ink } = pen;
-  const { messages } = pen.axis.run;
   const step = 4;
   const columns = lanes.map(() => new Uint32Array(Math.ceil((pen.right - pen.left) / step) + 1));
-  for (const at of shown) {
-    const x = pen.xOf(messages.sent[at] < 0 ? messages.ended[at] : messages.sent[at]);
+  for (const message of shown) {
+    const x = pen.xOf(firstPos(message));
     const column = Math.floor((x - pen.left) / step);
-    if (column >= 0 && column < columns[0].length) columns[messages.from[at]][column]++;
+    if (column >= 0 && column < columns[0].length) columns[message.from][column]++;
   }
   const peak = columns.reduce((peak, column) => column.reduce((a, b) => Math.max(a, b), peak), 1);
   c.fillStyle = ink.message;

@@ -75,13 +75,10 @@ function drawLatency(pen, run) {
   if (!ended.length) pen.label('No client operation completed.', pen.left + 8, (top + bottom) / 2, { color: ink.soft });
   const radius = ended.length > 1000 ? 1.2 : 2;
   for (const [status, color] of [['fail', ink.failed], ['ok', ink.pick], ['info', ink.unknown]]) {
-    c.fillStyle = color;
     c.globalAlpha = status === 'ok' ? 0.7 : 0.95;
     const size = radius + (status === 'info' ? 0.6 : 0);
     for (const one of ended.filter((one) => one.status === status)) {
-      c.beginPath();
-      c.arc(pen.xOf(one.begin), y(level(one)), size, 0, 7);
-      c.fill();
+      pen.dot(color, size, pen.xOf(one.begin), y(level(one)));
     }
   }
   c.globalAlpha = 1;

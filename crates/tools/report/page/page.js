@@ -92,14 +92,11 @@ class Page {
     return this.run.steps.find((step) => step.operation === operation);
   }
 
-  /** Returns true if the message with the given index should be drawn. */
-  shows(at) {
-    const { messages } = this.run;
-    const [sent, ended] = [messages.sent[at], messages.ended[at]];
+  /** Returns true if a message should be drawn. */
+  shows({ sent, ended, category }) {
     if (this.matches) return this.matches.has(sent) || this.matches.has(ended);
     if (this.view === 'core') return false;
     if (this.causes.has(sent) || this.causes.has(ended)) return true;
-    const category = messages.category[at];
     if (this.view === 'story') return category === Category.vote && this.to - this.from < 2e9;
     return !(this.hidesHeartbeats && category === Category.heartbeat);
   }
@@ -411,12 +408,14 @@ function withCauses(run, positions) {
   return found;
 }
 
+/** Returns the positions of the events that prove `facts`. */
+const citedPositions = (run, facts) => facts.flatMap(({ evidence }) => evidence.map(({ seq }) => posOfSeq(run, seq)));
+
 /** Returns the positions of the events that prove the clues, and of the faults in the explanation. */
 function reasonPositions(run) {
   const { clues = [], sections = [] } = run.about.why ?? {};
-  const positions = (facts) => facts.flatMap(({ evidence }) => evidence.map(({ seq }) => posOfSeq(run, seq)));
-  const faults = positions(sections.flatMap(({ facts }) => facts)).filter((pos) => run.events[pos]?.fault);
-  return [...positions(clues), ...faults].filter((pos) => pos >= 0);
+  const faults = citedPositions(run, sections.flatMap(({ facts }) => facts)).filter((pos) => run.events[pos]?.fault);
+  return [...citedPositions(run, clues), ...faults].filter((pos) => pos >= 0);
 }
 
 /** Returns the IDs of the faults that the given events refer to. */
@@ -427,11 +426,9 @@ const MAX_RELATED_FAULTS = 5;
 
 /** Returns the IDs of the latest faults that were active during the steps of the violation. */
 function activeFaults(run) {
-  const near = new Set();
-  if (!run.steps.length) return near;
+  if (!run.steps.length) return new Set();
   const begin = run.steps[0].pos;
   const end = Math.max(...run.steps.map(({ pos, operation }) => Math.max(pos, operation?.end ?? -1)));
   const on = run.faults.filter((fault) => fault.begin <= end && fault.last >= begin);
-  for (const { id } of on.slice(-MAX_RELATED_FAULTS)) near.add(id);
-  return near;
+  return new Set(on.slice(-MAX_RELATED_FAULTS).map(({ id }) => id));
 }

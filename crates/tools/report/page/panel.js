@@ -13,8 +13,7 @@ function renderHeader(page) {
   find('#signature').textContent = about.signature;
   renderOtherViolations(page);
   const [headline, rest] = splitSentence(collapsePadding(about.sentence));
-  find('#sentence').replaceChildren(...withCode(headline), element('span'));
-  find('#sentence span').append(...withCode(rest));
+  find('#sentence').replaceChildren(...withCode(headline), element('span', withCode(rest)));
   for (const remark of about.remarks) find('#sentence span').append(element('br'), ...withCode(remark));
   const bug = about.injected_bug && `injected bug: ${about.injected_bug}`;
   const settings = Object.entries(about.settings ?? {}).map(([name, value]) => `${name} = ${JSON.stringify(value)}`);
@@ -105,11 +104,7 @@ function splitSentence(text) {
 const withCode = (text) => text.split(/`([^`]*)`/).map((part, at) => (at % 2 ? element('code', part) : part));
 
 /** Creates a paragraph in which text between backticks is set as code. */
-function paragraph(text) {
-  const created = element('p');
-  created.append(...withCode(text));
-  return created;
-}
+const paragraph = (text) => element('p', withCode(text));
 
 /** Renders what the run has checked, excused, relaxed and left out. A failure has this section folded. */
 function renderAccount({ run: { about } }) {
@@ -135,10 +130,8 @@ function renderWhy(page) {
   find('#why').hidden = !run.steps.length && !run.about.why;
   find('#steps').classList.toggle('few', run.steps.length <= PINNED_STEPS_MAX);
   find('#steps').replaceChildren(...run.steps.map((step) => {
-    const item = element('li');
-    const text = element('span');
-    text.append(...(step.operation ? operationSummary(run, step.operation) : eventSummary(run, step.pos)));
-    item.append(element('b', step.number), text);
+    const summary = step.operation ? operationSummary(run, step.operation) : eventSummary(run, step.pos);
+    const item = element('li', [element('b', step.number), element('span', summary)]);
     item.classList.toggle('decisive', step === page.decisiveStep);
     onActivate(item, () => page.select(step.operation?.end >= 0 ? step.operation.end : step.pos));
     return item;
@@ -159,9 +152,8 @@ function renderWhy(page) {
   const isStep = ({ kind, seq }) => kind === 'Happened' && run.steps.some(({ pos }) => run.events[pos].seq === seq);
   const sections = why.sections.filter(({ facts }) => !facts.every(isStep));
   find('#reasons').append(...property, ...sections.map(({ title, facts }) => {
-    const section = element('details');
+    const section = element('details', [element('summary', title), eventList(page, facts.map(factRow), why.marked)]);
     section.open = /^(Timeline|Stacks|Requests)/.test(title);
-    section.append(element('summary', title), eventList(page, facts.map(factRow), why.marked));
     return section;
   }));
 }
@@ -173,9 +165,8 @@ const LOSSY_STOPS_MAX = 3;
 function lossyStops(page) {
   const { run } = page;
   const { clues, sections, marked } = run.about.why;
-  const cited = (facts) => facts.flatMap(({ evidence }) => evidence.map(({ seq }) => posOfSeq(run, seq)));
-  const visible = new Set([...cited(clues), ...run.steps.map(({ pos }) => pos)]);
-  const all = [...new Set(cited(sections.flatMap(({ facts }) => facts)))].filter((pos) => !visible.has(pos) && lossOf(run.events[pos]));
+  const visible = new Set([...citedPositions(run, clues), ...run.steps.map(({ pos }) => pos)]);
+  const all = [...new Set(citedPositions(run, sections.flatMap(({ facts }) => facts)))].filter((pos) => !visible.has(pos) && lossOf(run.events[pos]));
   if (!all.length) return [];
 
   // A torn write is the likeliest cause of a damaged file. After those, the latest losses come first.
@@ -202,7 +193,6 @@ function factRow({ kind, node, seq, t, text, evidence }) {
 function eventList(page, rows, marked) {
   const list = element('ul');
   for (const { seq, t, who, text } of rows) {
-    const item = element('li');
     const button = element('button', undefined, { type: 'button' });
     button.append(element('time', t === undefined ? '' : shortTime(t)), ` ${who} `, collapsePadding(text));
     button.classList.toggle('step', seq === marked);
@@ -210,8 +200,7 @@ function eventList(page, rows, marked) {
     button.disabled = pos < 0;
     button.classList.toggle('lossy', Boolean(lossOf(page.run.events[pos])));
     button.addEventListener('click', () => page.select(pos));
-    item.append(button);
-    list.append(item);
+    list.append(element('li', [button]));
   }
   return list;
 }
@@ -228,9 +217,8 @@ function renderOtherOperations(page) {
     return { seq, t, who: operation.id, text: formatCall(operation) + formatResult(operation) };
   });
   if (!rows.length) return;
-  const section = element('details');
+  const section = element('details', [element('summary', 'Other operations in the counterexample'), eventList(page, rows)]);
   section.open = rows.length <= OPEN_ROWS_MAX;
-  section.append(element('summary', 'Other operations in the counterexample'), eventList(page, rows));
   find('#reasons').append(section);
 }
 
@@ -260,17 +248,15 @@ function renderClients({ run }) {
     const succeeded = operations.filter(({ status }) => status === 'ok' && clock.isReal);
     const times = Float64Array.from(succeeded, ({ begin, end }) => run.time[end] - run.time[begin]).sort();
     const latency = (part) => (times.length ? duration(times[Math.ceil(times.length * part) - 1]) : '–');
-    const row = element('tr');
-    row.append(element('th', name, { scope: 'row' }),
-      ...[count('ok'), count('fail'), count('info', 'open'), latency(0.5), latency(0.99)].map((text) => element('td', text)));
-    return row;
+    const texts = [count('ok'), count('fail'), count('info', 'open'), latency(0.5), latency(0.99)];
+    return element('tr', [element('th', name, { scope: 'row' }), ...texts.map((text) => element('td', text))]);
   }));
 }
 
 /** Hides the entries of the legend that can't occur in this report. */
 function renderLegend({ run }) {
   const states = [...run.nodes.values()].flat();
-  const has = { nodes: run.about.nodes.length, messages: run.messages.from.length, operations: run.operations.size,
+  const has = { nodes: run.about.nodes.length, messages: run.messages.length, operations: run.operations.size,
     files: run.diskOperations.length, faults: run.faults.length, disk: run.diskFaults.length, violation: run.about.violation,
     terms: states.some(({ term }) => term), roles: states.some(({ role }) => role), unknownRoles: states.some(({ up, role }) => up && !role),
     durability: states.some((state) => unsynced(state) !== undefined) };
@@ -334,8 +320,7 @@ function renderSelected(page) {
 
   const cause = event.cause === undefined ? -1 : posOfSeq(run, event.cause);
   const effect = run.effects.get(event.seq);
-  const heading = element('strong');
-  heading.append(...withCode(truncate(`${actor(run, selected)} ${describe(run, selected)}`, HEADING_LENGTH_MAX)));
+  const heading = element('strong', withCode(truncate(`${actor(run, selected)} ${describe(run, selected)}`, HEADING_LENGTH_MAX)));
   const parts = [heading, element('br'),
     element('time', preciseTime(event.t) + (clock.isReal ? `, seq ${event.seq}` : '')), element('br')];
   const step = (label, pos) => {
@@ -355,9 +340,8 @@ function renderSelected(page) {
   if (operation?.end > selected) step('completion →', operation.end);
   const fields = element('dl');
   for (const [name, value] of [...(operation ? operationFields(run, operation) : []), ...unsyncedFields(run, selected), ...eventFields(run, event)]) {
-    const field = element('div');
-    field.append(element('dt', name), element('dd', collapsePadding(typeof value === 'string' ? value : JSON.stringify(value))));
-    fields.append(field);
+    const text = collapsePadding(typeof value === 'string' ? value : JSON.stringify(value));
+    fields.append(element('div', [element('dt', name), element('dd', text)]));
   }
   box.replaceChildren(...parts, fields);
   find('#choice').scrollTop = 0;

@@ -99,6 +99,22 @@ class Pen {
     c.setLineDash([]);
   }
 
+  /** Draws a filled circle. */
+  dot(color, radius, x, y) {
+    this.c.fillStyle = color;
+    this.c.beginPath();
+    this.c.arc(x, y, radius, 0, 7);
+    this.c.fill();
+  }
+
+  /** Confines drawing to a rectangle, until the next `c.restore()`. */
+  clip(x, y, width, height) {
+    this.c.save();
+    this.c.beginPath();
+    this.c.rect(x, y, width, height);
+    this.c.clip();
+  }
+
   /**
    * Queues a label. Options: `rank` is its priority, `fill` is a background color, `inside` is the
    * right edge that it must not cross, and `offsets` lists candidate positions relative to (x, y)

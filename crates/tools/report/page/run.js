@@ -22,7 +22,6 @@ function readRun({ about, events, texts, states }) {
   about.nodes = about.nodes.filter((id) => states[id]);
   const run = { about, events, texts, count: events.length };
   run.time = Float64Array.from(events, (event) => event.t);
-  run.end = run.count ? run.time[run.count - 1] : 0;
   run.nodes = new Map(about.nodes.map((id) => [id, readStates(states[id] ?? [])]));
   run.operations = readOperations(events);
   if (about.history) describeHistory(run);
@@ -132,46 +131,37 @@ function categorize(event) {
 }
 
 /**
- * Returns all messages as parallel arrays. `from` and `to` are lane numbers. `sent` and `ended` are
+ * Returns all messages. In each, `from` and `to` are lane numbers. `sent` and `ended` are
  * event positions, or -1 if that event is not in the report.
  */
 function readMessages(events, nodes) {
   const lane = new Map(nodes.map((id, at) => [id, at]));
-  const messages = { from: [], to: [], sent: [], ended: [], category: [], term: [], lost: [], duplicate: [], reordered: [] };
+  const messages = [];
   const known = new Map();
   // The highest message number delivered on each link, used to detect reordering.
   const newest = new Map();
   const add = (event, sent) => {
-    const [from, to] = event.msg.split('#')[0].split('>');
-    const at = messages.from.length;
-    messages.from.push(lane.get(from) ?? 0);
-    messages.to.push(lane.get(to) ?? 0);
-    messages.sent.push(sent);
-    messages.ended.push(-1);
-    messages.category.push(categorize(event));
-    messages.term.push(event.term ?? 0);
-    messages.lost.push(false);
-    messages.duplicate.push(false);
-    messages.reordered.push(false);
-    known.set(event.msg, at);
-    return at;
+    const [from, to] = endpointsOf(event).map((id) => lane.get(id) ?? 0);
+    const message = { from, to, sent, ended: -1, category: categorize(event), term: event.term ?? 0,
+      lost: false, duplicate: false, reordered: false };
+    messages.push(message);
+    known.set(event.msg, message);
+    return message;
   };
   events.forEach((event, pos) => {
     if (event.k === 'msg.send') add(event, pos);
     if (event.k !== 'msg.recv' && event.k !== 'msg.drop') return;
-    let at = known.get(event.msg) ?? add(event, -1);
-    if (messages.ended[at] >= 0) {
+    let message = known.get(event.msg) ?? add(event, -1);
+    if (message.ended >= 0) {
       // This is a duplicate, so it gets its own arrow.
-      const first = at;
-      at = add(event, messages.sent[first]);
-      [messages.category[at], messages.term[at]] = [messages.category[first], messages.term[first]];
-      messages.duplicate[at] = true;
+      const { sent, category, term } = message;
+      message = Object.assign(add(event, sent), { category, term, duplicate: true });
     }
-    messages.ended[at] = pos;
-    messages.lost[at] = event.k === 'msg.drop';
+    message.ended = pos;
+    message.lost = event.k === 'msg.drop';
     const [link, number] = event.msg.split('#');
-    messages.reordered[at] = !messages.lost[at] && Number(number) < (newest.get(link) ?? 0);
-    if (!messages.lost[at] && !messages.reordered[at]) newest.set(link, Number(number));
+    message.reordered = !message.lost && Number(number) < (newest.get(link) ?? 0);
+    if (!message.lost && !message.reordered) newest.set(link, Number(number));
   });
   return messages;
 }

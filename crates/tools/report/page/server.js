@@ -16,9 +16,7 @@ function isLogOrFault(run, pos, author) {
 
 /** Creates a collapsed section that holds preformatted text. */
 function textSection(title, text) {
-  const section = element('details', undefined, { class: 'text' });
-  section.append(element('summary', title), element('pre', text));
-  return section;
+  return element('details', [element('summary', title), element('pre', text)], { class: 'text' });
 }
 
 /** Renders the steps for a bug report. */

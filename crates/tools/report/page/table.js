@@ -41,12 +41,10 @@ class Table {
   }
 
   space(rows) {
-    const space = element('tr', undefined, { 'aria-hidden': 'true' });
     const cell = element('td');
     cell.style.height = `${rows * ROW_HEIGHT}px`;
     cell.style.padding = 0;
-    space.append(cell);
-    return rows ? space : '';
+    return rows ? element('tr', [cell], { 'aria-hidden': 'true' }) : '';
   }
 
   row(pos, at) {
@@ -61,10 +59,9 @@ class Table {
   }
 
   logRow(log, at) {
-    const row = element('tr', undefined, { 'aria-rowindex': at + 2, 'aria-selected': log === this.page.selectedLog, title: log.text });
-    row.className = 'log';
-    for (const text of ['', ...cellsOfLog(log)]) row.append(element('td', text));
-    return row;
+    const cells = ['', ...cellsOfLog(log)].map((text) => element('td', text));
+    const isSelected = log === this.page.selectedLog;
+    return element('tr', cells, { 'aria-rowindex': at + 2, 'aria-selected': isSelected, title: log.text, class: 'log' });
   }
 
   /** Returns the index of the last row at or before the cursor, or -1 if there is none. */

@@ -32,14 +32,12 @@ function drawTimeline(page) {
   pen.hasRoomyLanes = step >= 46;
   drawAxis(pen);
   drawFaults(pen, faults, 26, nodesEnd);
-  pen.c.save();
-  pen.c.beginPath();
-  pen.c.rect(pen.left, 0, pen.right - pen.left + 12, height);
-  pen.c.clip();
+  pen.clip(pen.left, 0, pen.right - pen.left + 12, height);
   for (const [id, { y }] of pen.nodes) drawLane(pen, id, y);
   const disk = drawDiskLanes(pen, Math.min(26, gap * 0.42));
   drawPartitionLines(pen, pen.nodes);
-  page.drawn = { pen, disk, points: 0, messages: drawMessages(pen, run.about.nodes.map((id) => pen.nodes.get(id))) };
+  drawMessages(pen, run.about.nodes.map((id) => pen.nodes.get(id)));
+  page.drawn = { pen, disk, points: 0 };
   drawDiskFaults(pen, pen.nodes);
   for (const [, { y }] of pen.operator) drawOperatorLane(pen, y);
   drawOperations(pen);
@@ -110,10 +108,7 @@ function drawPauses(pen, top, bottom, labelY) {
   for (const pause of pen.axis.isOrder ? [] : pen.axis.pauses) {
     const [from, to] = [Math.max(pen.x(pause.at), pen.left), Math.min(pen.x(pause.at + COLLAPSED_GAP), pen.right)];
     if (from >= to) continue;
-    c.save();
-    c.beginPath();
-    c.rect(from, top, to - from, bottom - top);
-    c.clip();
+    pen.clip(from, top, to - from, bottom - top);
     for (let x = from - bottom; x < to; x += 7) pen.line(ink.line, 1.5, [], [x, bottom], [x + bottom, 0]);
     c.restore();
     const text = `${duration(pause.to - pause.from)} idle`;
@@ -161,15 +156,11 @@ function drawHits(pen) {
 }
 
 function drawCursor(pen) {
-  const { page, ink, c } = pen;
+  const { page, ink } = pen;
   const x = pen.xOf(Math.max(0, page.cursor));
   const bad = page.run.about.violation ? pen.x(pen.axis.ofTime(page.run.about.violation.at)) : -9;
   if (x < pen.left || x > pen.right || (page.selected < 0 && Math.abs(x - bad) < 2)) return;
   pen.line(ink.pick, 1.5, [2, 3], [x, 16], [x, pen.height]);
   const lane = laneOfEvent(pen, page.cursor);
-  if (!lane) return;
-  c.fillStyle = ink.pick;
-  c.beginPath();
-  c.arc(x, lane.y, 4, 0, 7);
-  c.fill();
+  if (lane) pen.dot(ink.pick, 4, x, lane.y);
 }

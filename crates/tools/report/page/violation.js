@@ -104,14 +104,8 @@ function drawNumber(pen, number, x, y) {
   const { c, ink } = pen;
   pen.taken.push([x - 10, y - 10, x + 10, y + 10]);
   pen.last.push(() => {
-    c.fillStyle = ink.paper;
-    c.beginPath();
-    c.arc(x, y, 11, 0, 7);
-    c.fill();
-    c.fillStyle = ink.bad;
-    c.beginPath();
-    c.arc(x, y, 9, 0, 7);
-    c.fill();
+    pen.dot(ink.paper, 11, x, y);
+    pen.dot(ink.bad, 9, x, y);
     c.fillStyle = ink['bad-ink'];
     c.font = `700 11px ${SANS}`;
     c.textAlign = 'center';
