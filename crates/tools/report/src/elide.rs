@@ -10,7 +10,7 @@ use squall_trace::text::format_time;
 use squall_trace::{Event, EventKind};
 
 /// The maximum number of events that an HTML report contains.
-pub const MAX_REPORT_EVENTS: usize = 200_000;
+pub(crate) const MAX_REPORT_EVENTS: usize = 200_000;
 
 /// The maximum number of frequent events after the violation that a report contains.
 const MAX_LATER_EVENTS: usize = 2_000;

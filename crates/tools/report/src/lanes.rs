@@ -200,22 +200,14 @@ impl Lanes {
         let is_lost = self.lost.contains(&message);
         // A dropped message stops halfway.
         let end = if is_lost { (from + to) / 2 } else { to };
-        for index in from.min(end)..=from.max(end) {
-            if let Some(cell) = lanes.get_mut(index) {
-                *cell = '-';
-            }
-        }
+        lanes[from.min(end)..=from.max(end)].fill('-');
 
-        let head = match (is_lost, from < to) {
+        lanes[from] = 'o';
+        lanes[end] = match (is_lost, from < to) {
             (true, _) => 'x',
             (false, true) => '>',
             (false, false) => '<',
         };
-        for (index, mark) in [(from, 'o'), (end, head)] {
-            if let Some(cell) = lanes.get_mut(index) {
-                *cell = mark;
-            }
-        }
     }
 }
 

@@ -25,7 +25,6 @@ mod state;
 mod steps;
 pub mod why;
 
-pub use elide::MAX_REPORT_EVENTS;
 pub use html::write_report;
 pub use imported::HistoryDetails;
 pub use input::{ReportInput, SuggestedCommands};

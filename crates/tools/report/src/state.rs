@@ -157,24 +157,16 @@ impl StateTable {
         let up = replica.live;
         let last = (log.last_index(), log.term_at(log.last_index()).unwrap_or(0));
 
-        let role = if is_known(RaftEventKind::Role) {
-            Some(replica.role)
-        } else {
-            status.map(|(role, _)| role)
-        };
-        let term = if is_known(RaftEventKind::Role) {
-            Some(replica.term)
-        } else {
-            status.and_then(|(_, term)| term)
-        };
+        let reported_status = (replica.role, Some(replica.term));
+        let status = if is_known(RaftEventKind::Role) { Some(reported_status) } else { *status };
 
         Some(NodeState {
             up,
             removed: self.is_removed(id),
             inc: *incarnation,
             down: down.clone(),
-            role: if up { role.map(Role::name) } else { None },
-            term,
+            role: if up { status.map(|(role, _)| role.name()) } else { None },
+            term: status.and_then(|(_, term)| term),
             leader: if up { replica.leader } else { 0 },
             vote: replica.vote,
             commit: is_known(RaftEventKind::Commit).then_some(replica.commit),

@@ -390,26 +390,22 @@ impl Explanation {
 
     /// Returns the table row for a fact, or `None` if the fact is displayed as a sentence instead.
     fn row(&self, fact: &Fact) -> Option<Row> {
-        match &fact.claim {
-            Claim::Happened {} => self.event_row(fact.step),
-            _ if fact.is_event() => self
-                .event_row(fact.step)
-                .map(|row| Row { text: format!("{} ({})", row.text, fact.claim), ..row }),
-            Claim::State { .. }
-            | Claim::StateAtReply { .. }
-            | Claim::Stack { .. }
-            | Claim::Logged { .. } => {
-                let (time, text) = match &fact.claim {
-                    Claim::Logged { at, text } => (at.to_string(), describe_log_line(text)),
-                    Claim::StateAtReply { at, state } => {
-                        (at.to_string(), format!("replies in this state: {state}"))
-                    }
-                    claim => (String::new(), text::escape_controls(&claim.to_string())),
-                };
-                Some(Row { seq: None, time, actor: SourceName(fact.node?).to_string(), text })
+        let (time, text) = match &fact.claim {
+            Claim::Happened {} => return self.event_row(fact.step),
+            claim if fact.is_event() => {
+                let row = self.event_row(fact.step)?;
+                return Some(Row { text: format!("{} ({claim})", row.text), ..row });
             }
-            _ => None,
-        }
+            Claim::Logged { at, text } => (at.to_string(), describe_log_line(text)),
+            Claim::StateAtReply { at, state } => {
+                (at.to_string(), format!("replies in this state: {state}"))
+            }
+            claim @ (Claim::State { .. } | Claim::Stack { .. }) => {
+                (String::new(), text::escape_controls(&claim.to_string()))
+            }
+            _ => return None,
+        };
+        Some(Row { seq: None, time, actor: SourceName(fact.node?).to_string(), text })
     }
 }
 
