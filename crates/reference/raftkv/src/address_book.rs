@@ -95,7 +95,7 @@ pub(crate) struct AddressBook {
     /// The disk ID of each member. A disk ID is a random number that
     /// identifies a data directory.
     disks: BTreeMap<NodeId, u64>,
-    /// Client addresses, learned from peer handshakes.
+    /// Client addresses. Those of the other nodes are learned from their handshakes.
     clients: BTreeMap<NodeId, String>,
 }
 

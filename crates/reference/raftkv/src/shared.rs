@@ -163,6 +163,7 @@ impl SharedState {
         let meta = directory.meta();
         let mut book = AddressBook::new(&settings.cluster);
         book.confirm_url(settings.id, settings.own_url());
+        book.record_client_url(settings.id, settings.client_url.clone());
         for (id, disk) in meta.founders.iter().flat_map(Founders::disks) {
             book.record_disk(id, disk);
         }
@@ -361,6 +362,6 @@ fn reserve_capacity(
 }
 
 /// Locks a mutex, ignoring poisoning. The protected values remain valid even if a thread panics.
-fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+pub(crate) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }

@@ -89,7 +89,7 @@ impl BodyBudget {
             }
             if Instant::now() >= deadline {
                 let reason = "the server is busy: too much request data is in flight";
-                return Err(HttpError::new(StatusCode::SERVICE_UNAVAILABLE, reason));
+                return Err(HttpError::unavailable(reason));
             }
 
             self.shortage.notify_waiters();

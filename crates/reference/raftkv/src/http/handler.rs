@@ -34,6 +34,9 @@ use crate::url::Url;
 /// started may know a leader before it has reached all of its peers.
 const CONNECT_GRACE: Duration = Duration::from_millis(1_500);
 
+/// The reason for refusing a request that the driver's mailbox has not taken.
+const OVERLOADED: &str = "the node is overloaded or has stopped";
+
 /// Handles one request. If `is_overflow` is set, the connection limit has been reached and only
 /// `/health` is served.
 pub(super) async fn handle(
@@ -42,18 +45,12 @@ pub(super) async fn handle(
     from: SocketAddr,
     is_overflow: bool,
 ) -> HttpResponse {
-    match attempt(shared, request, is_overflow).await {
-        Ok(response) => response,
-        Err(error) if error.status == StatusCode::SERVICE_UNAVAILABLE => {
-            response::unavailable(shared, &error.reason)
+    attempt(shared, request, is_overflow).await.unwrap_or_else(|error| {
+        if matches!(error.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
+            super::log_denial(shared, from, &error.reason);
         }
-        Err(error) => {
-            if matches!(error.status, StatusCode::UNAUTHORIZED | StatusCode::FORBIDDEN) {
-                super::log_denial(shared, from, &error.reason);
-            }
-            response::error(&error)
-        }
-    }
+        response::error(shared, &error)
+    })
 }
 
 async fn attempt(
@@ -76,13 +73,13 @@ async fn attempt(
     }
 
     if is_overflow && !is_probe {
-        return Ok(response::unavailable(shared, "too many connections"));
+        return Err(HttpError::unavailable("too many connections"));
     }
 
     let session = session(request.headers())?;
     let service = &shared.settings.service;
-    let unsupported = || response::reply(shared, Reply::Failed(Refusal::Unsupported));
-    Ok(match route {
+    let unsupported = || Err(response::refused(Refusal::Unsupported));
+    match route {
         Route::Op { kind, .. } if !service.supports(kind) => unsupported(),
         Route::List { .. } if service.custom.is_some() => unsupported(),
         Route::Op { kind, key, expect, read } => {
@@ -120,10 +117,10 @@ async fn attempt(
         Route::Transfer { to } => {
             respond(shared, Request::Admin(AdminRequest::Transfer { to })).await
         }
-        Route::Status => status(shared),
-        Route::Members => members(shared),
+        Route::Status => Ok(status(shared)),
+        Route::Members => Ok(members(shared)),
         Route::Health => health(shared),
-    })
+    }
 }
 
 /// Enforces [`MAX_HEAD_BYTES`], which hyper's read buffer can overshoot in a single read.
@@ -160,45 +157,35 @@ fn default_read(shared: &SharedState) -> ReadMode {
 }
 
 /// Submits a request to the node and converts the reply into a response.
-async fn respond(shared: &SharedState, request: Request) -> HttpResponse {
-    match submit(shared, request).await {
-        Ok(reply) => response::reply(shared, reply),
-        Err(response) => *response,
-    }
+async fn respond(shared: &SharedState, request: Request) -> Result<HttpResponse, HttpError> {
+    response::reply(submit(shared, request).await?)
 }
 
 /// Streams all keys that start with `prefix`. Performs a linearizable read first, so that the
 /// listing includes every write that completed before the request.
-async fn list(shared: &SharedState, prefix: Bytes) -> HttpResponse {
+async fn list(shared: &SharedState, prefix: Bytes) -> Result<HttpResponse, HttpError> {
     let op = Op::Get { key: prefix.clone() };
-    match submit(shared, Request::Op { op, read: default_read(shared), session: None }).await {
-        Ok(Reply::Ok { .. }) => {}
-        Ok(failed) => return response::reply(shared, failed),
-        Err(response) => return *response,
-    }
+    respond(shared, Request::Op { op, read: default_read(shared), session: None }).await?;
 
     let (reply_to, receiver) = oneshot::channel();
     let is_taken = shared.post(DriverEvent::Pairs { from: prefix.clone(), reply_to });
     match receiver.await {
-        Ok(copy) if is_taken => response::key_listing(KeyListing::new(copy, prefix)),
-        _ => response::unavailable(shared, "the node is overloaded or has stopped"),
+        Ok(copy) if is_taken => Ok(response::key_listing(KeyListing::new(copy, prefix))),
+        _ => Err(HttpError::unavailable(OVERLOADED)),
     }
 }
 
-/// Submits a request to the node and returns its reply, or an error response if there is none
+/// Submits a request to the node and returns its reply, or an error if there is none
 /// before the timeout.
-async fn submit(shared: &SharedState, request: Request) -> Result<Reply, Box<HttpResponse>> {
+async fn submit(shared: &SharedState, request: Request) -> Result<Reply, HttpError> {
     if let Some(obstacle) = shared.obstacle() {
-        return Err(Box::new(response::unavailable(shared, &obstacle.to_string())));
+        return Err(HttpError::unavailable(obstacle.to_string()));
     }
     let is_read = matches!(&request, Request::Op { op, .. } if op.is_read());
 
     let (sender, receiver) = oneshot::channel();
     if !shared.post(DriverEvent::Request { request, reply_to: sender }) {
-        return Err(Box::new(response::unavailable(
-            shared,
-            "the node is overloaded or has stopped",
-        )));
+        return Err(HttpError::unavailable(OVERLOADED));
     }
 
     let reason = match timeout(shared.settings.request_timeout, receiver).await {
@@ -207,12 +194,7 @@ async fn submit(shared: &SharedState, request: Request) -> Result<Reply, Box<Htt
         Err(_) => "the request timed out",
     };
     // A read has no side effects, so its outcome is never unknown.
-    let response = if is_read {
-        response::unavailable(shared, reason)
-    } else {
-        response::unknown_outcome(shared, reason)
-    };
-    Err(Box::new(response))
+    Err(if is_read { HttpError::unavailable(reason) } else { HttpError::unknown_outcome(reason) })
 }
 
 /// Adds or removes a member. Its record is written to the store first, so that every member knows
@@ -222,16 +204,16 @@ async fn change_members(
     change: ConfChange,
     url: Option<Url>,
     force: bool,
-) -> HttpResponse {
+) -> Result<HttpResponse, HttpError> {
     if shared.settings.compat == Some(CompatMode::Raftexample) {
         // Like raftexample, respond without waiting for the change.
         let shared = Arc::clone(shared);
         tokio::spawn(async move { propose_change(&shared, change, url).await });
-        return response::empty(StatusCode::NO_CONTENT);
+        return Ok(response::empty(StatusCode::NO_CONTENT));
     }
 
-    if !force && let Err(refusal) = check_change(shared, change, url.as_ref()).await {
-        return *refusal;
+    if !force {
+        check_change(shared, change, url.as_ref()).await?;
     }
     propose_change(shared, change, url).await
 }
@@ -241,36 +223,37 @@ async fn check_change(
     shared: &SharedState,
     change: ConfChange,
     url: Option<&Url>,
-) -> Result<(), Box<HttpResponse>> {
+) -> Result<(), HttpError> {
     // This node may be behind, for example just after a start. The read in this call also brings
     // its membership and its address book up to date.
     let id = change.node();
     let is_former_member = is_former_member(shared, id).await?;
 
-    let refusal = |error| Box::new(response::error(&error));
     if let Some(url) = url {
         if is_former_member {
-            return Err(refusal(used_id_error(id, free_id(shared).await?)));
+            return Err(used_id_error(id, free_id(shared).await?));
         }
-        check_address(shared, id, url).map_err(refusal)?;
+        check_address(shared, id, url)?;
     }
 
     let deadline = Instant::now() + CONNECT_GRACE;
     while check_quorum(shared, change).is_err() && Instant::now() < deadline {
         sleep(Duration::from_millis(20)).await;
     }
-    check_quorum(shared, change).map_err(refusal)
+    check_quorum(shared, change)
 }
 
 /// Returns whether node `id` has been removed from the cluster, according to a linearizable read.
-async fn is_former_member(shared: &SharedState, id: NodeId) -> Result<bool, Box<HttpResponse>> {
+async fn is_former_member(shared: &SharedState, id: NodeId) -> Result<bool, HttpError> {
     let op = Op::Get { key: member_key(id) };
     let read = Request::Op { op, read: ReadMode::ReadIndex, session: None };
     let record = match submit(shared, read).await? {
-        Reply::Ok { response: Response::Output(Output::Value(value)), .. } => {
-            value.and_then(|value| MemberRecord::decode(&value))
+        Reply::Ok { response: Response::Output(Output::Value(Some(value))), .. } => {
+            MemberRecord::decode(&value)
         }
-        failed => return Err(Box::new(response::reply(shared, failed))),
+        Reply::Ok { .. } => None,
+        Reply::Failed(refusal) => return Err(response::refused(refusal)),
+        Reply::Unknown(reason) => return Err(HttpError::unknown_outcome(reason)),
     };
 
     // A record alone proves nothing, because it precedes an addition that may have failed.
@@ -280,7 +263,7 @@ async fn is_former_member(shared: &SharedState, id: NodeId) -> Result<bool, Box<
 }
 
 /// Returns the lowest ID that no member has ever had.
-async fn free_id(shared: &SharedState) -> Result<Option<NodeId>, Box<HttpResponse>> {
+async fn free_id(shared: &SharedState) -> Result<Option<NodeId>, HttpError> {
     let others = NodeSet::first_n(NodeSet::MAX).difference(all_members(&shared.raft_status()));
     for id in others.iter() {
         if !is_former_member(shared, id).await? {
@@ -337,20 +320,19 @@ async fn propose_change(
     shared: &SharedState,
     change: ConfChange,
     url: Option<Url>,
-) -> HttpResponse {
+) -> Result<HttpResponse, HttpError> {
     for op in member_records(shared, change.node(), url) {
         let read = ReadMode::ReadIndex;
-        match submit(shared, Request::Op { op, read, session: None }).await {
-            Ok(Reply::Ok { .. }) => {}
+        match submit(shared, Request::Op { op, read, session: None }).await? {
+            Reply::Ok { .. } => {}
             // Only the record's outcome is unknown. The membership change was never proposed.
-            Ok(Reply::Unknown(reason)) => return response::unavailable(shared, reason),
-            Ok(failed) => return response::reply(shared, failed),
-            Err(response) => return *response,
+            Reply::Unknown(reason) => return Err(HttpError::unavailable(reason)),
+            Reply::Failed(refusal) => return Err(response::refused(refusal)),
         }
     }
 
     if is_already_applied(&shared.raft_status(), change) {
-        return response::empty(StatusCode::NO_CONTENT);
+        return Ok(response::empty(StatusCode::NO_CONTENT));
     }
 
     let changes = vec![change];
@@ -451,14 +433,14 @@ pub(super) fn members(shared: &SharedState) -> HttpResponse {
 }
 
 /// Handles `GET /health`. A node is healthy if it knows a leader.
-pub(super) fn health(shared: &SharedState) -> HttpResponse {
+pub(super) fn health(shared: &SharedState) -> Result<HttpResponse, HttpError> {
     if let Some(obstacle) = shared.obstacle() {
-        return response::unavailable(shared, &obstacle.to_string());
+        return Err(HttpError::unavailable(obstacle.to_string()));
     }
     if shared.raft_status().leader == 0 {
-        return response::unavailable(shared, "no known leader");
+        return Err(HttpError::unavailable("no known leader"));
     }
-    response::body(StatusCode::OK, "text/plain; charset=utf-8", "ok\n")
+    Ok(response::body(StatusCode::OK, "text/plain; charset=utf-8", "ok\n"))
 }
 
 fn member_list(shared: &SharedState, view: &RaftStatus) -> Vec<Value> {
@@ -470,12 +452,11 @@ fn member(shared: &SharedState, view: &RaftStatus, id: NodeId) -> Value {
     let (address, client) = shared.address_book(|book| {
         (book.url(id).map(ToString::to_string), book.client_url(id).map(str::to_owned))
     });
-    let if_self = |url: &str| is_self.then(|| url.to_owned());
     json!({
         "id": id,
         "voter": view.voters.contains(id) || view.outgoing.contains(id),
         "address": address,
-        "client": client.or_else(|| if_self(&shared.settings.client_url)),
+        "client": client,
         "reachable": is_self || shared.is_up(id),
         "disk": shared.address_book(|book| book.disk_id(id)).map(|disk| format!("{disk:016x}")),
     })

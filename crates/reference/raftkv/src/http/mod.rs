@@ -15,7 +15,7 @@ mod route;
 use std::convert::Infallible;
 use std::net::SocketAddr;
 use std::pin::Pin;
-use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex};
 use std::time::{Duration, Instant};
 
 use http_body_util::BodyExt;
@@ -31,7 +31,7 @@ use tokio_io_timeout::TimeoutWriter;
 use tokio_rustls::TlsAcceptor;
 
 use crate::peers::Stream;
-use crate::shared::SharedState;
+use crate::shared::{SharedState, lock};
 
 /// Timeout for receiving a request's headers, which is also the idle timeout.
 const HEAD_TIMEOUT: Duration = Duration::from_secs(30);
@@ -62,25 +62,19 @@ struct ConnectionState {
     close: Notify,
 }
 
-impl ConnectionState {
-    fn idle_since(&self) -> MutexGuard<'_, Option<Instant>> {
-        self.idle_since.lock().unwrap_or_else(PoisonError::into_inner)
-    }
-}
-
 /// Marks a connection as busy until the guard is dropped.
 struct BusyGuard(Arc<ConnectionState>);
 
 impl BusyGuard {
     fn new(state: &Arc<ConnectionState>) -> Self {
-        *state.idle_since() = None;
+        *lock(&state.idle_since) = None;
         BusyGuard(Arc::clone(state))
     }
 }
 
 impl Drop for BusyGuard {
     fn drop(&mut self) {
-        *self.0.idle_since() = Some(Instant::now());
+        *lock(&self.0.idle_since) = Some(Instant::now());
     }
 }
 
@@ -129,7 +123,7 @@ pub(crate) async fn serve(
         let idle_since = Mutex::new(Some(Instant::now()));
         let state = Arc::new(ConnectionState { idle_since, close: Notify::new() });
         let task =
-            open_connection(Arc::clone(&shared), stream, from, Arc::clone(&state), is_overflow);
+            serve_connection(Arc::clone(&shared), stream, from, Arc::clone(&state), is_overflow);
         let slots = if is_overflow { &mut overflow } else { &mut regular };
         slots.push(Connection { task: tokio::spawn(task), state });
         if overflow.len() > MAX_OVERFLOW {
@@ -154,8 +148,8 @@ pub(crate) async fn serve(
 /// connection has been idle long enough.
 fn evict_idle(connections: &mut Vec<Connection>) -> Option<Connection> {
     let idle = connections.iter().enumerate();
-    let idle =
-        idle.filter_map(|(index, connection)| Some(((*connection.state.idle_since())?, index)));
+    let idle = idle
+        .filter_map(|(index, connection)| Some(((*lock(&connection.state.idle_since))?, index)));
 
     let (since, index) = idle.min()?;
     if since.elapsed() < EVICTION_DELAY {
@@ -167,29 +161,17 @@ fn evict_idle(connections: &mut Vec<Connection>) -> Option<Connection> {
     Some(evicted)
 }
 
-/// Performs the TLS handshake, if TLS is enabled, and serves the connection.
-async fn open_connection(
-    shared: Arc<SharedState>,
-    stream: TcpStream,
-    from: SocketAddr,
-    state: Arc<ConnectionState>,
-    is_overflow: bool,
-) {
-    if stream.set_nodelay(true).is_err() {
-        return;
-    }
+/// Performs the TLS handshake, if TLS is enabled. Returns `None` if the connection is unusable.
+async fn open_stream(shared: &SharedState, stream: TcpStream, from: SocketAddr) -> Option<Stream> {
+    stream.set_nodelay(true).ok()?;
+    let Some(tls) = shared.settings.access.tls.clone() else { return Some(Box::pin(stream)) };
 
-    let stream: Stream = match shared.settings.access.tls.clone() {
-        None => Box::pin(stream),
-        Some(tls) => {
-            match timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(tls).accept(stream)).await {
-                Ok(Ok(stream)) => Box::pin(stream),
-                Ok(Err(error)) => return log_denial(&shared, from, &error.to_string()),
-                Err(_) => return log_denial(&shared, from, "TLS handshake timed out"),
-            }
-        }
-    };
-    serve_connection(shared, stream, from, state, is_overflow).await;
+    match timeout(HANDSHAKE_TIMEOUT, TlsAcceptor::from(tls).accept(stream)).await {
+        Ok(Ok(stream)) => return Some(Box::pin(stream)),
+        Ok(Err(error)) => log_denial(shared, from, &error.to_string()),
+        Err(_) => log_denial(shared, from, "TLS handshake timed out"),
+    }
+    None
 }
 
 /// Logs a rejected client. `reason` may quote request headers, so it is truncated.
@@ -201,11 +183,13 @@ fn log_denial(shared: &SharedState, from: SocketAddr, reason: &str) {
 /// closed after one request.
 async fn serve_connection(
     shared: Arc<SharedState>,
-    stream: Stream,
+    stream: TcpStream,
     from: SocketAddr,
     state: Arc<ConnectionState>,
     is_overflow: bool,
 ) {
+    let Some(stream) = open_stream(&shared, stream, from).await else { return };
+
     let service = service_fn(|request| {
         let shared = Arc::clone(&shared);
         let busy = BusyGuard::new(&state);

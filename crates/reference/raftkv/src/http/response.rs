@@ -62,15 +62,15 @@ pub(super) fn key_listing(lines: KeyListing) -> HttpResponse {
     out
 }
 
-fn text(status: StatusCode, reason: &str, outcome: &'static str) -> HttpResponse {
-    let mut out = body(status, "text/plain; charset=utf-8", format!("{reason}\n"));
+/// Creates the response for a request that has failed, or whose outcome is unknown.
+pub(super) fn error(shared: &SharedState, error: &HttpError) -> HttpResponse {
+    let mut out = body(error.status, "text/plain; charset=utf-8", format!("{}\n", error.reason));
+    let outcome = if error.is_outcome_unknown { "unknown" } else { "failed" };
     out.headers_mut().insert(OUTCOME, HeaderValue::from_static(outcome));
-    out
-}
 
-/// Creates the response for an invalid or forbidden request.
-pub(super) fn error(error: &HttpError) -> HttpResponse {
-    let mut out = text(error.status, &error.reason, "failed");
+    if error.status == StatusCode::SERVICE_UNAVAILABLE {
+        return with_retry_hint(shared, out);
+    }
     if error.status == StatusCode::UNAUTHORIZED {
         out.headers_mut().insert(WWW_AUTHENTICATE, HeaderValue::from_static("Bearer"));
     }
@@ -81,26 +81,12 @@ pub(super) fn error(error: &HttpError) -> HttpResponse {
     out
 }
 
-/// Creates the response for a request that had no effect but may succeed if retried.
-pub(super) fn unavailable(shared: &SharedState, reason: &str) -> HttpResponse {
-    with_retry_hint(shared, text(StatusCode::SERVICE_UNAVAILABLE, reason, "failed"))
-}
-
-/// Creates the response for a request whose outcome is unknown.
-pub(super) fn unknown_outcome(shared: &SharedState, reason: &str) -> HttpResponse {
-    with_retry_hint(shared, text(StatusCode::SERVICE_UNAVAILABLE, reason, "unknown"))
-}
-
 /// Adds the `Retry-After` header and a leader hint.
 fn with_retry_hint(shared: &SharedState, mut out: HttpResponse) -> HttpResponse {
     out.headers_mut().insert(RETRY_AFTER, HeaderValue::from_static("1"));
 
     let leader = shared.raft_status().leader;
-    let url = if leader == shared.settings.id {
-        Some(shared.settings.client_url.clone())
-    } else {
-        shared.address_book(|book| book.client_url(leader).map(str::to_owned))
-    };
+    let url = shared.address_book(|book| book.client_url(leader).map(str::to_owned));
     if let Some(url) = url.and_then(|url| HeaderValue::from_str(&url).ok()) {
         out.headers_mut().insert(LEADER, url);
     }
@@ -108,11 +94,11 @@ fn with_retry_hint(shared: &SharedState, mut out: HttpResponse) -> HttpResponse 
 }
 
 /// Converts the node's reply into a response.
-pub(super) fn reply(shared: &SharedState, reply: Reply) -> HttpResponse {
+pub(super) fn reply(reply: Reply) -> Result<HttpResponse, HttpError> {
     let (response, index, path) = match reply {
         Reply::Ok { response, index, path } => (response, index, path),
-        Reply::Failed(refusal) => return refused(shared, refusal),
-        Reply::Unknown(reason) => return unknown_outcome(shared, reason),
+        Reply::Failed(refusal) => return Err(refused(refusal)),
+        Reply::Unknown(reason) => return Err(HttpError::unknown_outcome(reason)),
     };
 
     let mut out = match response {
@@ -136,12 +122,13 @@ pub(super) fn reply(shared: &SharedState, reply: Reply) -> HttpResponse {
 
     out.headers_mut().insert(INDEX, HeaderValue::from(index));
     out.headers_mut().insert(PATH, HeaderValue::from_static(path.name()));
-    out
+    Ok(out)
 }
 
-fn refused(shared: &SharedState, refusal: Refusal) -> HttpResponse {
-    let retry = |reason| unavailable(shared, reason);
-    let reject = |status, reason| text(status, reason, "failed");
+/// Converts the node's refusal into an error.
+pub(super) fn refused(refusal: Refusal) -> HttpError {
+    let retry = HttpError::unavailable;
+    let reject = HttpError::new;
     match refusal {
         Refusal::NotLeader { .. } => retry("this node is not the leader"),
         Refusal::Dropped => retry("the proposal was dropped"),

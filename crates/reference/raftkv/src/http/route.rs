@@ -48,22 +48,39 @@ pub(super) enum Route {
     Health,
 }
 
-/// An error response to an invalid or forbidden request.
+/// The reason why a request has not succeeded, or is not known to have.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct HttpError {
     pub(super) status: StatusCode,
     pub(super) reason: String,
     /// The value of the `Allow` header for status 405, and empty otherwise.
     pub(super) allowed: String,
+    /// Whether the request may have taken effect, or may do so later.
+    pub(super) is_outcome_unknown: bool,
 }
 
 impl HttpError {
     pub(super) fn new(status: StatusCode, reason: impl Into<String>) -> Self {
-        HttpError { status, reason: reason.into(), allowed: String::new() }
+        HttpError {
+            status,
+            reason: reason.into(),
+            allowed: String::new(),
+            is_outcome_unknown: false,
+        }
     }
 
     pub(super) fn bad_request(reason: impl Into<String>) -> Self {
         HttpError::new(StatusCode::BAD_REQUEST, reason)
+    }
+
+    /// Creates the error for a request that had no effect but may succeed if retried.
+    pub(super) fn unavailable(reason: impl Into<String>) -> Self {
+        HttpError::new(StatusCode::SERVICE_UNAVAILABLE, reason)
+    }
+
+    /// Creates the error for a request whose outcome is unknown.
+    pub(super) fn unknown_outcome(reason: &str) -> Self {
+        HttpError { is_outcome_unknown: true, ..HttpError::unavailable(reason) }
     }
 }
 
@@ -119,7 +136,7 @@ fn not_allowed(allowed: &[&Method]) -> HttpError {
     let names: Vec<&str> = allowed.iter().map(|method| method.as_str()).collect();
     let allowed = names.join(", ");
     let reason = format!("method not allowed; use {allowed}");
-    HttpError { status: StatusCode::METHOD_NOT_ALLOWED, reason, allowed }
+    HttpError { allowed, ..HttpError::new(StatusCode::METHOD_NOT_ALLOWED, reason) }
 }
 
 /// Parses the routes outside `/v1`, which are compatible with etcd's raftexample.
