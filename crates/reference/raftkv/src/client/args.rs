@@ -12,23 +12,54 @@ const MAX_VALUE_BYTES: u64 = (1 << 20) + 1;
 #[derive(Debug, Subcommand)]
 pub(crate) enum ClientCommand {
     /// Print the value of a key
-    Get(GetArgs),
+    Get {
+        /// Key to read
+        key: String,
+        /// Consistency level of the read
+        #[arg(long, default_value = "read-index", value_name = "MODE")]
+        consistency: Consistency,
+        #[command(flatten)]
+        servers: ServerArgs,
+    },
     /// Set a key (applied exactly once, even if retried)
     Put(WriteArgs),
     /// Append to a key's value (applied exactly once, even if retried)
     Append(WriteArgs),
     /// Delete a key
-    Delete(DeleteArgs),
+    Delete {
+        /// Key to delete
+        key: String,
+        #[command(flatten)]
+        servers: ServerArgs,
+    },
     /// Set a key if it has the expected value (compare-and-swap)
     Cas(CasArgs),
     /// Print a consistent snapshot of all keys with a given prefix, and their values
-    List(ListArgs),
+    List {
+        /// Key prefix
+        #[arg(default_value = "")]
+        prefix: String,
+        #[command(flatten)]
+        servers: ServerArgs,
+    },
     /// List, add or remove members
-    Conf(ConfArgs),
+    #[command(subcommand)]
+    Conf(ConfCommand),
     /// Transfer leadership to another node
-    Transfer(TransferArgs),
+    Transfer {
+        /// ID of the new leader
+        id: u64,
+        #[command(flatten)]
+        servers: ServerArgs,
+    },
     /// Show each node's role, term, leader, commit index, applied index and address
-    Status(StatusArgs),
+    Status {
+        /// Print one JSON object per node
+        #[arg(long)]
+        json: bool,
+        #[command(flatten)]
+        servers: ServerArgs,
+    },
 }
 
 /// Connection options shared by all client subcommands.
@@ -71,18 +102,6 @@ pub(crate) enum Consistency {
     Local,
 }
 
-/// Options for `raftkv get`.
-#[derive(Debug, Args)]
-pub(crate) struct GetArgs {
-    /// Key to read
-    pub(crate) key: String,
-    /// Consistency level of the read
-    #[arg(long, default_value = "read-index", value_name = "MODE")]
-    pub(crate) consistency: Consistency,
-    #[command(flatten)]
-    pub(crate) servers: ServerArgs,
-}
-
 /// Options for `raftkv put` and `raftkv append`.
 #[derive(Debug, Args)]
 pub(crate) struct WriteArgs {
@@ -90,15 +109,6 @@ pub(crate) struct WriteArgs {
     pub(crate) key: String,
     /// Value to write, or `-` to read it from standard input
     pub(crate) value: String,
-    #[command(flatten)]
-    pub(crate) servers: ServerArgs,
-}
-
-/// Options for `raftkv delete`.
-#[derive(Debug, Args)]
-pub(crate) struct DeleteArgs {
-    /// Key to delete
-    pub(crate) key: String,
     #[command(flatten)]
     pub(crate) servers: ServerArgs,
 }
@@ -119,23 +129,6 @@ pub(crate) struct CasArgs {
     pub(crate) expect_absent: bool,
     #[command(flatten)]
     pub(crate) servers: ServerArgs,
-}
-
-/// Options for `raftkv list`.
-#[derive(Debug, Args)]
-pub(crate) struct ListArgs {
-    /// Key prefix
-    #[arg(default_value = "")]
-    pub(crate) prefix: String,
-    #[command(flatten)]
-    pub(crate) servers: ServerArgs,
-}
-
-/// Options for `raftkv conf`.
-#[derive(Debug, Args)]
-pub(crate) struct ConfArgs {
-    #[command(subcommand)]
-    pub(crate) command: ConfCommand,
 }
 
 /// Membership subcommands.
@@ -173,25 +166,6 @@ pub(crate) enum ConfCommand {
         #[command(flatten)]
         servers: ServerArgs,
     },
-}
-
-/// Options for `raftkv transfer`.
-#[derive(Debug, Args)]
-pub(crate) struct TransferArgs {
-    /// ID of the new leader
-    pub(crate) id: u64,
-    #[command(flatten)]
-    pub(crate) servers: ServerArgs,
-}
-
-/// Options for `raftkv status`.
-#[derive(Debug, Args)]
-pub(crate) struct StatusArgs {
-    /// Print one JSON object per node
-    #[arg(long)]
-    pub(crate) json: bool,
-    #[command(flatten)]
-    pub(crate) servers: ServerArgs,
 }
 
 /// Returns the bytes of a value argument, reading standard input if the argument is `-`.

@@ -15,10 +15,7 @@ use squall_system::OpKind;
 use ureq::http::Method;
 
 use crate::url::percent_encode_bytes;
-use args::{
-    CasArgs, ClientCommand, ConfArgs, ConfCommand, DeleteArgs, GetArgs, ListArgs, ServerArgs,
-    StatusArgs, TransferArgs, WriteArgs, read_value,
-};
+use args::{CasArgs, ClientCommand, ConfCommand, Consistency, ServerArgs, WriteArgs, read_value};
 use request::{ClientRequest, HttpClient, RequestOutcome};
 
 /// Exit code: the key does not exist, or a comparison failed.
@@ -76,15 +73,15 @@ impl From<RequestOutcome> for Failure {
 /// Runs a command and returns its exit code.
 pub(crate) fn run(command: &ClientCommand) -> ExitCode {
     let result = match command {
-        ClientCommand::Get(args) => get(args),
+        ClientCommand::Get { key, consistency, servers } => get(servers, key, *consistency),
         ClientCommand::Put(args) => put(OpKind::Put, args),
         ClientCommand::Append(args) => put(OpKind::Append, args),
-        ClientCommand::Delete(args) => delete(args),
+        ClientCommand::Delete { key, servers } => delete(servers, key),
         ClientCommand::Cas(args) => cas(args),
-        ClientCommand::List(args) => list(args),
-        ClientCommand::Conf(args) => conf(args),
-        ClientCommand::Transfer(args) => transfer(args),
-        ClientCommand::Status(args) => status(args),
+        ClientCommand::List { prefix, servers } => list(servers, prefix),
+        ClientCommand::Conf(command) => conf(command),
+        ClientCommand::Transfer { id, servers } => transfer(servers, *id),
+        ClientCommand::Status { json, servers } => status(servers, *json),
     };
     let Err(Failure { code, reason }) = result else { return ExitCode::SUCCESS };
 
@@ -101,12 +98,10 @@ fn print(bytes: &[u8]) {
 }
 
 /// Prints the value of a key.
-fn get(args: &GetArgs) -> Result<(), Failure> {
-    let mode = args.consistency.to_possible_value().expect("no consistency level is hidden");
-    let target = format!("{}?consistency={}", key_path(&args.key), mode.get_name());
-    match HttpClient::new(&args.servers)?
-        .call(&ClientRequest { target, ..ClientRequest::default() })
-    {
+fn get(servers: &ServerArgs, key: &str, consistency: Consistency) -> Result<(), Failure> {
+    let mode = consistency.to_possible_value().expect("no consistency level is hidden");
+    let target = format!("{}?consistency={}", key_path(key), mode.get_name());
+    match HttpClient::new(servers)?.call(&ClientRequest::new(Method::GET, target)) {
         RequestOutcome::Answered { status: 200, mut body } => {
             // Add a newline only on a terminal, so that scripts get the exact value.
             if io::stdout().is_terminal() {
@@ -121,9 +116,9 @@ fn get(args: &GetArgs) -> Result<(), Failure> {
 }
 
 /// Prints all keys with the given prefix, and their values.
-fn list(args: &ListArgs) -> Result<(), Failure> {
-    let target = format!("/v1/kv?prefix={}", percent_encode_bytes(args.prefix.as_bytes()));
-    let mut client = HttpClient::new(&args.servers)?;
+fn list(servers: &ServerArgs, prefix: &str) -> Result<(), Failure> {
+    let target = format!("/v1/kv?prefix={}", percent_encode_bytes(prefix.as_bytes()));
+    let mut client = HttpClient::new(servers)?;
     let mut lines = client.open_stream(&target).map_err(|reason| Failure::new(FAILED, reason))?;
     match io::copy(&mut lines, &mut io::stdout().lock()) {
         Err(error) if error.kind() != io::ErrorKind::BrokenPipe => {
@@ -139,8 +134,8 @@ fn put(kind: OpKind, args: &WriteArgs) -> Result<(), Failure> {
 }
 
 /// Runs `raftkv delete`.
-fn delete(args: &DeleteArgs) -> Result<(), Failure> {
-    write(&args.servers, OpKind::Delete, key_path(&args.key), None)
+fn delete(servers: &ServerArgs, key: &str) -> Result<(), Failure> {
+    write(servers, OpKind::Delete, key_path(key), None)
 }
 
 /// Runs `raftkv cas`.
@@ -191,7 +186,7 @@ fn write(
 
 fn open_session(client: &mut HttpClient) -> Result<u64, RequestOutcome> {
     let target = "/v1/session".to_owned();
-    match client.call(&ClientRequest { method: Method::POST, target, ..ClientRequest::default() }) {
+    match client.call(&ClientRequest::new(Method::POST, target)) {
         RequestOutcome::Answered { status: 201, body } => {
             let json: Option<serde_json::Value> = serde_json::from_slice(&body).ok();
             let session = json.and_then(|json| json["session"].as_u64());
@@ -206,38 +201,28 @@ fn key_path(key: &str) -> String {
 }
 
 /// Runs `raftkv conf`.
-fn conf(args: &ConfArgs) -> Result<(), Failure> {
-    match &args.command {
+fn conf(command: &ConfCommand) -> Result<(), Failure> {
+    match command {
         ConfCommand::Get { servers } => list_members(servers),
         ConfCommand::Add { id, url, learner, force, servers } => {
-            let query = format!("?learner={learner}&force={force}");
-            let expected = ExpectedMember { id: *id, voter: Some(!learner) };
-            change_membership(
-                servers,
-                Method::POST,
-                format!("/v1/members/{id}{query}"),
-                url,
-                expected,
-            )
+            let target = format!("/v1/members/{id}?learner={learner}&force={force}");
+            let body = url.as_bytes().to_vec();
+            let call = ClientRequest { body, ..ClientRequest::new(Method::POST, target) };
+            change_membership(servers, &call, ExpectedMember { id: *id, voter: Some(!learner) })
         }
         ConfCommand::Del { id, force, servers } => {
-            let expected = ExpectedMember { id: *id, voter: None };
-            change_membership(
-                servers,
-                Method::DELETE,
-                format!("/v1/members/{id}?force={force}"),
-                "",
-                expected,
-            )
+            let target = format!("/v1/members/{id}?force={force}");
+            let call = ClientRequest::new(Method::DELETE, target);
+            change_membership(servers, &call, ExpectedMember { id: *id, voter: None })
         }
     }
 }
 
 /// Runs `raftkv transfer`.
-fn transfer(args: &TransferArgs) -> Result<(), Failure> {
-    let target = format!("/v1/transfer?to={}", args.id);
-    let call = ClientRequest { method: Method::POST, target, ..ClientRequest::default() };
-    expect_success(HttpClient::new(&args.servers)?.call(&call))
+fn transfer(servers: &ServerArgs, id: u64) -> Result<(), Failure> {
+    let target = format!("/v1/transfer?to={id}");
+    let call = ClientRequest::new(Method::POST, target);
+    expect_success(HttpClient::new(servers)?.call(&call))
 }
 
 /// The intended result of a membership change. `voter` is `None` if the node should no longer be a
@@ -261,13 +246,11 @@ impl ExpectedMember {
 /// the member list to see whether that attempt succeeded.
 fn change_membership(
     servers: &ServerArgs,
-    method: Method,
-    target: String,
-    body: &str,
+    call: &ClientRequest,
     expected: ExpectedMember,
 ) -> Result<(), Failure> {
     let mut client = HttpClient::new(servers)?;
-    let outcome = client.call(&ClientRequest { method, target, body: body.into(), session: None });
+    let outcome = client.call(call);
 
     if matches!(outcome, RequestOutcome::Refused { maybe_applied: true, .. }) {
         let mut lists = client.servers().iter().map(|s| client.get_json(s, "/v1/members"));
@@ -325,8 +308,8 @@ fn expect_success(outcome: RequestOutcome) -> Result<(), Failure> {
 
 /// Prints one line of status for each node in `--servers`, and for every other member that those
 /// nodes report.
-fn status(args: &StatusArgs) -> Result<(), Failure> {
-    let client = HttpClient::new(&args.servers)?;
+fn status(servers: &ServerArgs, as_json: bool) -> Result<(), Failure> {
+    let client = HttpClient::new(servers)?;
     let mut rows: Vec<(String, Result<Json, String>)> = Vec::new();
     let mut open = client.servers().to_vec();
 
@@ -344,7 +327,7 @@ fn status(args: &StatusArgs) -> Result<(), Failure> {
     }
 
     let answered = rows.iter().any(|(_, found)| found.is_ok());
-    let text = if args.json { status_json_lines(&rows) } else { status_table(&rows) };
+    let text = if as_json { status_json_lines(&rows) } else { status_table(&rows) };
     print(text.as_bytes());
     if answered { Ok(()) } else { Err(Failure::new(FAILED, "")) }
 }

@@ -31,7 +31,7 @@ const QUERY_TIMEOUT: Duration = Duration::from_secs(2);
 const RETRY_DELAY: Duration = Duration::from_millis(100);
 
 /// An HTTP request that can be sent to any server.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug)]
 pub(super) struct ClientRequest {
     pub(super) method: Method,
     /// The path and query string.
@@ -39,6 +39,13 @@ pub(super) struct ClientRequest {
     pub(super) body: Vec<u8>,
     /// The session ID and the request's sequence number within that session.
     pub(super) session: Option<(u64, u64)>,
+}
+
+impl ClientRequest {
+    /// Creates a request without a body or a session.
+    pub(super) fn new(method: Method, target: String) -> Self {
+        ClientRequest { method, target, body: Vec::new(), session: None }
+    }
 }
 
 /// The final outcome of a request, after retries.
@@ -67,12 +74,12 @@ pub(super) struct HttpClient {
 
 /// The result of sending a request to one server.
 enum Attempt {
-    Final(RequestOutcome),
+    /// The request was executed, with this status and body.
+    Answered(u16, Vec<u8>),
+    /// The request was rejected, with this status and reason. Another server would do the same.
+    Refused(u16, String),
     /// The request had no effect, and another server may accept it.
-    TryNext {
-        reason: String,
-        leader: Option<String>,
-    },
+    TryNext { reason: String, leader: Option<String> },
     /// The request may have taken effect.
     Unknown(String),
 }
@@ -153,14 +160,13 @@ impl HttpClient {
 
             let server = self.servers[self.at].clone();
             match self.attempt(&server, call, left.min(ATTEMPT_TIMEOUT)) {
-                Attempt::Final(RequestOutcome::Refused { status, reason, .. }) => {
-                    return RequestOutcome::Refused {
-                        status,
-                        reason,
-                        maybe_applied: unknown.is_some(),
-                    };
+                Attempt::Answered(status, body) => {
+                    return RequestOutcome::Answered { status, body };
                 }
-                Attempt::Final(outcome) => return outcome,
+                Attempt::Refused(status, reason) => {
+                    let maybe_applied = unknown.is_some();
+                    return RequestOutcome::Refused { status, reason, maybe_applied };
+                }
                 Attempt::TryNext { reason, leader } => {
                     last = format!("{server}: {reason}");
                     if leader.is_some_and(|leader| self.follow_hint(&leader, &server)) {
@@ -187,7 +193,7 @@ impl HttpClient {
     /// Fails if the server is unreachable, or responds with an error or invalid JSON.
     pub(super) fn get_json(&self, server: &str, path: &str) -> Result<Json, String> {
         let left = self.until.saturating_duration_since(Instant::now());
-        let call = ClientRequest { target: path.to_owned(), ..ClientRequest::default() };
+        let call = ClientRequest::new(Method::GET, path.to_owned());
         let mut response = self
             .send(server, &call, left.min(QUERY_TIMEOUT))
             .map_err(|error| describe_error(&error))?;
@@ -240,15 +246,11 @@ impl HttpClient {
         let reason = || String::from_utf8_lossy(&body).trim().to_owned();
         match outcome.as_deref() {
             None if status.is_server_error() => Attempt::Unknown(format!("HTTP {status}")),
-            None => Attempt::Final(RequestOutcome::Answered { status: status.as_u16(), body }),
+            None => Attempt::Answered(status.as_u16(), body),
             Some("failed") if status == StatusCode::SERVICE_UNAVAILABLE => {
                 Attempt::TryNext { reason: reason(), leader }
             }
-            Some("failed") => Attempt::Final(RequestOutcome::Refused {
-                status: status.as_u16(),
-                reason: reason(),
-                maybe_applied: false,
-            }),
+            Some("failed") => Attempt::Refused(status.as_u16(), reason()),
             Some(_) => Attempt::Unknown(reason()),
         }
     }
