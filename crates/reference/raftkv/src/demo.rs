@@ -19,20 +19,10 @@ Started three nodes. Try:
 Press Ctrl-C to stop them.";
 
 /// Starts the nodes and waits for them to exit.
-pub(crate) fn demo(args: &DemoArgs) -> ExitCode {
-    match start(args) {
-        Ok(nodes) => {
-            println!("{GREETING}");
-            match wait(nodes) {
-                true => ExitCode::SUCCESS,
-                false => ExitCode::FAILURE,
-            }
-        }
-        Err(reason) => {
-            eprintln!("raftkv: {reason}");
-            ExitCode::from(2)
-        }
-    }
+pub(crate) fn demo(args: &DemoArgs) -> Result<ExitCode, String> {
+    let nodes = start(args)?;
+    println!("{GREETING}");
+    Ok(if wait(nodes) { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
 /// Waits for all nodes to exit, and returns false if any of them failed. Being killed or removed

@@ -30,7 +30,7 @@ use crate::shared::{DriverEvent, MAILBOX_EVENTS, SharedState};
 const HALTED: u8 = 1;
 /// Exit code: an argument, file or address is invalid, or the leader contradicts the node's data.
 /// A supervisor must not restart the node.
-const BAD_INPUT: u8 = 2;
+pub(crate) const BAD_INPUT: u8 = 2;
 /// Exit code: the driver panicked.
 const PANICKED: u8 = 101;
 
@@ -43,17 +43,7 @@ const RESIGN_TIMEOUT: Duration = Duration::from_secs(2);
 const RESERVED_DESCRIPTORS: rlim_t = 400;
 
 /// Runs a server until the node halts or the process is asked to stop.
-pub(crate) fn serve(args: &ServeArgs, service: Service) -> ExitCode {
-    match try_serve(args, service) {
-        Ok(code) => code,
-        Err(reason) => {
-            eprintln!("raftkv: {reason}");
-            ExitCode::from(BAD_INPUT)
-        }
-    }
-}
-
-fn try_serve(args: &ServeArgs, service: Service) -> Result<ExitCode, String> {
+pub(crate) fn serve(args: &ServeArgs, service: Service) -> Result<ExitCode, String> {
     let mut settings = ServerSettings::new(args, service)?;
     let log = crate::log::logger(settings.id, args.quiet, args.log_format);
 

@@ -20,6 +20,7 @@ mod events;
 mod timers;
 
 use std::collections::{BTreeMap, VecDeque};
+use std::convert::Infallible;
 use std::rc::Rc;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -140,7 +141,8 @@ pub(crate) fn run(
         wrote_final_record: false,
         halt: None,
     };
-    Ok(driver.run(mailbox))
+    let Err(halt) = driver.run(mailbox);
+    Ok(halt)
 }
 
 /// Returns the membership with which a node begins if its log is empty.
@@ -171,9 +173,7 @@ impl Driver {
     /// The effects run first, because they delete temporary and obsolete snapshot files. If the disk
     /// is full, that may be the only way to make room for the metadata.
     fn recover(&mut self) -> Result<(), Halt> {
-        if let Some(halt) = self.perform() {
-            return Err(halt);
-        }
+        self.perform()?;
 
         if !self.shared.settings.config.forced_members.is_empty() {
             // This precedes the first forced entry, so that even an interrupted attempt cannot rejoin.
@@ -182,15 +182,12 @@ impl Driver {
         self.shared.directory().increment_start_count().map_err(disk_failed)
     }
 
-    fn run(mut self, mailbox: &Receiver<DriverEvent>) -> Halt {
-        if let Err(halt) = self.recover() {
-            return halt;
-        }
+    /// Runs the node, and returns the reason why it has halted.
+    fn run(mut self, mailbox: &Receiver<DriverEvent>) -> Result<Infallible, Halt> {
+        self.recover()?;
 
         self.look_up_addresses();
-        if let Some(halt) = self.perform() {
-            return halt;
-        }
+        self.perform()?;
 
         // The peer transport starts only now, because the address book determines whom it rejects.
         self.shared.members_known.notify_one();
@@ -199,16 +196,12 @@ impl Driver {
             // Publish the status before the replies, so that it is never older than a reply.
             self.shared.last_term.store(self.node.last_term(), Relaxed);
             self.shared.set_raft_status(self.node.raft_status());
-            if let Some(halt) = self.perform() {
-                return halt;
-            }
-            if let Some(halt) = self.check_cluster_list() {
-                return halt;
-            }
+            self.perform()?;
+            self.check_cluster_list()?;
 
             self.shared.state_bytes.store(self.node.state_size_bytes(), Relaxed);
             if let Some(halt) = self.halt.take() {
-                return halt;
+                return Err(halt);
             }
 
             let first = if self.inputs.is_empty() {
@@ -323,12 +316,10 @@ impl Driver {
     }
 
     /// Executes the node's pending effects. Returns the reason if the node halts.
-    fn perform(&mut self) -> Option<Halt> {
+    fn perform(&mut self) -> Result<(), Halt> {
         while let Some(effect) = self.effects.pop() {
-            if matches!(effect, Effect::Send { .. } | Effect::Reply { .. })
-                && let Err(error) = self.shared.directory().mark_active()
-            {
-                return Some(disk_failed(error));
+            if matches!(effect, Effect::Send { .. } | Effect::Reply { .. }) {
+                self.shared.directory().mark_active().map_err(disk_failed)?;
             }
 
             match effect {
@@ -353,7 +344,7 @@ impl Driver {
                         self.shared.mark_unusable();
                     }
                     self.shared.set_raft_status(self.node.raft_status());
-                    return Some(halt);
+                    return Err(halt);
                 }
                 effect => {
                     if let Err(failure) = self.disk.perform(&effect) {
@@ -362,7 +353,7 @@ impl Driver {
                 }
             }
         }
-        None
+        Ok(())
     }
 
     fn now(&self) -> Nanos {
@@ -614,10 +605,10 @@ impl Driver {
     /// This is what happens to the directory of a single-node experiment. Such a node needs no peer
     /// to acknowledge writes, so waiting for a handshake to reveal the mistake would be too late.
     /// The check runs once, as soon as the committed log has been replayed.
-    fn check_cluster_list(&mut self) -> Option<Halt> {
+    fn check_cluster_list(&mut self) -> Result<(), Halt> {
         let view = self.node.raft_status();
         if self.checked_cluster_list || view.applied < view.commit {
-            return None;
+            return Ok(());
         }
 
         self.checked_cluster_list = true;
@@ -625,22 +616,21 @@ impl Driver {
         let settings = &shared.settings;
         let voters = view.voters.union(view.outgoing);
         if !voters.iter().eq([settings.id]) || !settings.config.forced_members.is_empty() {
-            return None;
+            return Ok(());
         }
 
         self.look_up_addresses();
-        if let Some(halt) = self.perform() {
-            return Some(halt);
-        }
+        self.perform()?;
 
         // If IDs are positions in the list, unused ones below that of a member are unavoidable.
         let members = self.members();
-        let listed = settings.listed_nodes().difference(NodeSet::first_n(members.iter().max()?));
+        let Some(highest) = members.iter().max() else { return Ok(()) };
+        let listed = settings.listed_nodes().difference(NodeSet::first_n(highest));
         let unknown: NodeSet =
             listed.iter().filter(|&id| !shared.address_book(|book| book.is_removed(id))).collect();
 
         if unknown.is_empty() {
-            return None;
+            return Ok(());
         }
 
         let detail = format!(
@@ -649,7 +639,7 @@ impl Driver {
              with `raftkv conf add`, or bootstrap another data directory to join them",
             settings.data_dir.display()
         );
-        Some(Halt { reason: HaltReason::Inconsistent, detail })
+        Err(Halt { reason: HaltReason::Inconsistent, detail })
     }
 
     /// Halts the node if its data directory belongs to a different cluster than the one in

@@ -61,25 +61,17 @@ async fn serve(
 ) {
     let from = stream.peer_addr();
     let address = from.map_or_else(|_| "an unknown address".to_owned(), |from| from.to_string());
-    let (peer, connection) =
-        match timeout(HANDSHAKE_TIMEOUT, authenticate(shared, tls, stream)).await {
-            Ok(Ok(Some(accepted))) => accepted,
-            Ok(Ok(None)) => return,
-            Ok(Err(failure)) => {
-                return refuse(shared, &address, &failure.to_string());
-            }
-            Err(_) => return refuse(shared, &address, "handshake timed out"),
-        };
+    let handshake = timeout(HANDSHAKE_TIMEOUT, authenticate(shared, tls, stream)).await;
+    let (peer, connection) = match handshake.unwrap_or(Err(HandshakeError::TimedOut)) {
+        Ok(Some(accepted)) => accepted,
+        Ok(None) => return,
+        Err(error) => return shared.log_rejection(format_args!("a peer from {address}: {error}")),
+    };
 
     authenticated.store(true, Ordering::Relaxed);
     if let Err(ConnectionError::Bad(why)) = receive(shared, peer, connection).await {
         slog::warn!(shared.log, "disconnected node {}: invalid frame ({why})", peer.0);
     }
-}
-
-/// Logs a rejected connection, subject to the rate limit.
-fn refuse(shared: &SharedState, address: &str, reason: &str) {
-    shared.log_rejection(format_args!("a peer from {address}: {reason}"));
 }
 
 async fn authenticate(

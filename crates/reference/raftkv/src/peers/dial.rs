@@ -119,10 +119,10 @@ async fn try_addresses<T, Attempt: Future<Output = Result<T, HandshakeError>>>(
             continue;
         }
 
-        match timeout(HANDSHAKE_TIMEOUT, attempt(url.clone())).await {
-            Ok(Ok(outcome)) => return Ok((url, outcome)),
-            Ok(Err(failure)) => failures.push(format!("{url}: {failure}")),
-            Err(_) => failures.push(format!("{url}: handshake timed out")),
+        let handshake = timeout(HANDSHAKE_TIMEOUT, attempt(url.clone())).await;
+        match handshake.unwrap_or(Err(HandshakeError::TimedOut)) {
+            Ok(outcome) => return Ok((url, outcome)),
+            Err(failure) => failures.push(format!("{url}: {failure}")),
         }
     }
     Err(failures.join("; nor at "))

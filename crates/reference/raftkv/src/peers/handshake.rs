@@ -55,6 +55,9 @@ pub(super) enum HandshakeError {
     /// The connection failed, or the peer sent an invalid frame.
     #[error(transparent)]
     Connection(#[from] ConnectionError),
+    /// The peer has not completed the handshake in time.
+    #[error("handshake timed out")]
+    TimedOut,
     /// This node rejected the peer, for example because it lacks the token.
     #[error("{0}")]
     Rejected(String),
