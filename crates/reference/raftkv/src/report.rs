@@ -1,7 +1,5 @@
 //! The facts about a [first start](crate::first_start) that a node tells its peers and its operator.
 
-use std::fmt;
-
 use serde::{Deserialize, Serialize};
 use squall_system::{NodeId, NodeSet, RaftStatus};
 
@@ -62,62 +60,47 @@ pub(crate) struct Invitation {
 }
 
 /// The reason why a node can't start Raft yet.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub(crate) enum Obstacle {
     /// The node has yet to hear from its peers.
+    #[error("the node is starting")]
     Starting,
     /// These founders haven't answered, or haven't confirmed the list of founders.
+    #[error("waiting for {0}: a first start needs every node in --cluster, so start them")]
     AbsentFounders(NodeSet),
     /// This peer expects another number of founders.
+    #[error(
+        "waiting for node {0}, which was started with --join or with another number \
+         of nodes in --cluster; start all initial members with the same list"
+    )]
     OtherFlags(NodeId),
     /// This peer belongs to a cluster that the node's disk has not founded.
+    #[error(
+        "waiting, because node {0} belongs to a cluster that was founded without this \
+         data directory. If this node is new, add it with `raftkv conf add` and start it \
+         with --join. If it has lost its disk, remove it and add it under a new id. If \
+         the directory of node {0} is left over from an earlier cluster, move it away"
+    )]
     OtherCluster(NodeId),
     /// No founder has started, and one has recorded a disk that no longer exists.
+    #[error(
+        "cannot found the cluster, because a data directory was replaced during the \
+         first start. No node has any data yet, so stop all of them, empty their \
+         directories, and bootstrap them again"
+    )]
     ReplacedDisk,
     /// The node is joining, and no cluster is known to have added it.
+    #[error(
+        "waiting to be added to a cluster; run `raftkv conf add` with this node's id and \
+         URL, and make sure that the members are running"
+    )]
     NotAdded,
     /// The node is joining, and needs some of these voters to register its disk.
+    #[error(
+        "waiting for {0}: a new member needs a majority of the other voters, so \
+         start them. If they are lost for good, remove them with `raftkv conf del`. If \
+         the cluster has no quorum for that, run a survivor once with \
+         --force-new-cluster, and add this node under a new id"
+    )]
     AbsentVoters(NodeSet),
-}
-
-impl fmt::Display for Obstacle {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Obstacle::Starting => write!(f, "the node is starting"),
-            Obstacle::AbsentFounders(absent) => write!(
-                f,
-                "waiting for {absent}: a first start needs every node in --cluster, so start them"
-            ),
-            Obstacle::OtherFlags(peer) => write!(
-                f,
-                "waiting for node {peer}, which was started with --join or with another number \
-                 of nodes in --cluster; start all initial members with the same list"
-            ),
-            Obstacle::OtherCluster(peer) => write!(
-                f,
-                "waiting, because node {peer} belongs to a cluster that was founded without this \
-                 data directory. If this node is new, add it with `raftkv conf add` and start it \
-                 with --join. If it has lost its disk, remove it and add it under a new id. If \
-                 the directory of node {peer} is left over from an earlier cluster, move it away"
-            ),
-            Obstacle::ReplacedDisk => write!(
-                f,
-                "cannot found the cluster, because a data directory was replaced during the \
-                 first start. No node has any data yet, so stop all of them, empty their \
-                 directories, and bootstrap them again"
-            ),
-            Obstacle::NotAdded => write!(
-                f,
-                "waiting to be added to a cluster; run `raftkv conf add` with this node's id and \
-                 URL, and make sure that the members are running"
-            ),
-            Obstacle::AbsentVoters(absent) => write!(
-                f,
-                "waiting for {absent}: a new member needs a majority of the other voters, so \
-                 start them. If they are lost for good, remove them with `raftkv conf del`. If \
-                 the cluster has no quorum for that, run a survivor once with \
-                 --force-new-cluster, and add this node under a new id"
-            ),
-        }
-    }
 }

@@ -159,17 +159,14 @@ impl ServerSettings {
             return Err(format!("{url}: peer URLs must use https:// when --tls-cert is given"));
         }
 
-        if url.is_loopback() || self.peers_authenticate() || self.insecure_peers {
+        let peers_authenticate = !self.token.is_empty() || self.has_tls;
+        if url.is_loopback() || peers_authenticate || self.insecure_peers {
             return Ok(());
         }
         Err(format!(
             "{url} is not a loopback address, so peers must authenticate; pass \
                  --token-file, --tls-cert or --insecure-peers"
         ))
-    }
-
-    fn peers_authenticate(&self) -> bool {
-        !self.token.is_empty() || self.has_tls
     }
 
     fn check_addresses(&self) -> Result<(), String> {

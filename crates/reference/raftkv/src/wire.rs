@@ -247,12 +247,9 @@ impl<R: AsyncRead + Unpin> FrameReader<R> {
     }
 
     fn take(&mut self) -> Result<Option<(u8, BytesMut)>, ConnectionError> {
-        let Some(head) = self.buffer.first_chunk::<HEAD_BYTES>() else { return Ok(None) };
-        let word = |at: usize| {
-            u32::from_le_bytes(head[at..at + 4].try_into().expect("the slice has 4 bytes"))
-        };
-        let length = word(0);
-        let crc = word(4);
+        let Some(mut head) = self.buffer.get(..HEAD_BYTES) else { return Ok(None) };
+        let length = head.get_u32_le();
+        let crc = head.get_u32_le();
 
         let body_bytes = length as usize;
         if body_bytes > self.frame_bytes_max {
