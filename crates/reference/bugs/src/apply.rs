@@ -4,8 +4,8 @@
 use bytes::{Buf, Bytes};
 use raft::eraftpb::MessageType;
 use squall::InjectedBug;
-use squall_node::semantics::{AckMode, ApplyMode, ReadWaitMode};
-use squall_node::{RaftNode, Semantics};
+use squall_node::RaftNode;
+use squall_node::semantics::AckMode;
 
 use crate::InjectionPoint;
 use crate::filter::NodeInput;
@@ -22,12 +22,9 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         scenario: "steady",
         max_seeds: 10,
         injection: InjectionPoint::Options(|options| {
-            options.semantics = Semantics {
-                acknowledge: AckMode::Committed,
-                apply: ApplyMode::NextTick,
-                read: ReadWaitMode::NoWait,
-                ..options.semantics
-            };
+            options.semantics.acknowledge = AckMode::Committed;
+            options.semantics.apply_on_next_tick = true;
+            options.semantics.read_before_applied = true;
         }),
     },
     InjectedBug {
@@ -39,7 +36,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         expected: &["read-freshness", "linearizable"],
         scenario: "follower-reads",
         max_seeds: 30,
-        injection: InjectionPoint::Options(|options| options.semantics.read = ReadWaitMode::NoWait),
+        injection: InjectionPoint::Options(|options| options.semantics.read_before_applied = true),
     },
     InjectedBug {
         id: "empty-entry-skipped",

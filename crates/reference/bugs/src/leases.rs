@@ -2,7 +2,6 @@
 
 use raft::eraftpb::MessageType;
 use squall::InjectedBug;
-use squall_node::semantics::LeaseScope;
 use squall_node::{Config, RaftNode};
 use squall_system::{Nanos, ReadMode, Role, System};
 
@@ -47,7 +46,9 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         expected: &["spec/lease-expired", "lease", "read-freshness", "linearizable"],
         scenario: "lease-reads",
         max_seeds: 100,
-        injection: InjectionPoint::Options(|options| options.semantics.lease = LeaseScope::Term),
+        injection: InjectionPoint::Options(|options| {
+            options.semantics.lease_outlives_changes = true
+        }),
     },
 ];
 

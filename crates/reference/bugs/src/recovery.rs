@@ -2,7 +2,7 @@
 //! Recovery, FAST '18*).
 
 use squall::InjectedBug;
-use squall_node::semantics::{ApplyMode, CommitPersistence, SnapshotIndexSource};
+use squall_node::semantics::{CommitPersistence, SnapshotIndexSource};
 use squall_node::store::Store;
 use squall_node::{Config, RaftNode};
 use squall_system::{BootContext, FilePath, Halt, HaltReason, System};
@@ -38,7 +38,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         scenario: "snapshot-storm",
         max_seeds: 20,
         injection: InjectionPoint::Options(|options| {
-            options.semantics.apply = ApplyMode::NextTick;
+            options.semantics.apply_on_next_tick = true;
             options.semantics.snapshot_index = SnapshotIndexSource::Committed;
         }),
     },

@@ -307,12 +307,7 @@ impl SnapshotReceiver {
     ///
     /// Returns `None` if `token` doesn't belong to this snapshot's oldest pending write.
     pub(crate) fn on_write_completed(&mut self, token: u64) -> Option<u64> {
-        let (first, durable) = *self.pending_writes.front()?;
-        if first != token {
-            return None;
-        }
-
-        self.pending_writes.pop_front();
+        let (_, durable) = self.pending_writes.pop_front_if(|(first, _)| *first == token)?;
         let expected = self.durable..=self.received;
         assert!(expected.contains(&durable), "durable offset {durable} is outside {expected:?}");
         self.durable = durable;

@@ -4,6 +4,7 @@ use bytes::Bytes;
 use raft::eraftpb::{
     ConfChangeSingle, ConfChangeTransition, ConfChangeType, ConfChangeV2, ConfState,
 };
+use raft::{Raft, Storage};
 use squall_system::{ConfChange, ConfTransition, NodeId, NodeSet, RaftEvent, Refusal};
 
 use crate::store::sort_members;
@@ -190,14 +191,18 @@ impl ChangeContext {
 
     /// Returns the single-node changes that rebuild the previous configuration, starting from an
     /// empty one.
-    pub(crate) fn steps(&self) -> impl Iterator<Item = ConfChangeV2> {
-        let voters = self.voters.iter().map(|id| single(ConfChangeType::AddNode, id));
-        let learners = self.learners.iter().map(|id| single(ConfChangeType::AddLearnerNode, id));
-        voters.chain(learners).map(|step| {
-            let mut change = ConfChangeV2::default();
-            change.changes.push(step);
-            change
-        })
+    fn steps(&self) -> impl Iterator<Item = ConfChangeV2> {
+        let voters = self.voters.iter().map(ConfChange::AddVoter);
+        let learners = self.learners.iter().map(ConfChange::AddLearner);
+        voters.chain(learners).map(|step| conf_change(&[step], ConfTransition::Auto))
+    }
+
+    /// Rebuilds the previous configuration in `raft`, whose configuration must be empty.
+    pub(crate) fn restore_members(&self, raft: &mut Raft<impl Storage>) {
+        for step in self.steps() {
+            let applied = raft.apply_conf_change(&step);
+            applied.expect("adding members to an empty configuration is valid");
+        }
     }
 }
 

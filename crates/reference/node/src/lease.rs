@@ -21,9 +21,9 @@ use squall_system::Nanos;
 
 use crate::config::Config;
 use crate::reads::ReadAttempt;
-use crate::semantics::LeaseScope;
 
 /// A leader's read lease.
+#[derive(Default)]
 pub(crate) struct Lease {
     duration: Nanos,
     term: u64,
@@ -34,7 +34,8 @@ pub(crate) struct Lease {
     /// The number of the last read index request that began before the latest membership change.
     /// Requests up to and including this one cannot renew the lease.
     revoked_through: u64,
-    scope: LeaseScope,
+    /// Whether only a new term revokes the lease, which is an injected bug.
+    outlives_changes: bool,
 }
 
 impl Lease {
@@ -42,16 +43,8 @@ impl Lease {
         let is_enabled = config.leases && config.check_quorum;
         let vote_hold_off = config.tick * u64::from(config.election_ticks.saturating_sub(1));
         let duration = if is_enabled { vote_hold_off / 5 * 4 } else { 0 };
-        let scope = config.semantics.lease;
-        Lease {
-            duration,
-            term: 0,
-            start: 0,
-            is_held: false,
-            disabled_term: 0,
-            revoked_through: 0,
-            scope,
-        }
+        let outlives_changes = config.semantics.lease_outlives_changes;
+        Lease { duration, outlives_changes, ..Lease::default() }
     }
 
     /// Extends the lease after a quorum has acknowledged the read index request `attempt`. Does
@@ -72,7 +65,7 @@ impl Lease {
 
     /// Disables the lease for the rest of `term`, because a leadership transfer started.
     pub(crate) fn disable_for_term(&mut self, term: u64) {
-        if self.scope == LeaseScope::Configuration {
+        if !self.outlives_changes {
             let before = self.disabled_term;
             assert!(
                 term >= before,
@@ -85,7 +78,7 @@ impl Lease {
     /// Revokes the lease after a membership change. `number` identifies the last read index request
     /// that began before the change.
     pub(crate) fn revoke(&mut self, number: u64) {
-        if self.scope == LeaseScope::Configuration {
+        if !self.outlives_changes {
             let revoked = self.revoked_through;
             assert!(number >= revoked, "attempt number went back to {number} from {revoked}");
             self.is_held = false;

@@ -14,6 +14,7 @@ use squall_kit::command::ProposalId;
 const MAX_PENDING: usize = 4_096;
 
 /// A node's pending proposals, keyed by the sequence number (`counter`) in each proposal ID.
+#[derive(Default)]
 pub(crate) struct PendingProposals {
     origin: NodeId,
     nonce: u64,
@@ -35,9 +36,7 @@ struct Waiting {
 
 impl PendingProposals {
     pub(crate) fn new(origin: NodeId, nonce: u64) -> Self {
-        let waiting = BTreeMap::new();
-        let appended = BTreeSet::new();
-        PendingProposals { origin, nonce, counter: 0, waiting, appended }
+        PendingProposals { origin, nonce, ..PendingProposals::default() }
     }
 
     /// Allocates a new proposal ID.

@@ -10,12 +10,15 @@ use raft::eraftpb::HardState;
 pub struct Semantics {
     /// When to acknowledge a write.
     pub acknowledge: AckMode,
-    /// When to apply committed entries.
-    pub apply: ApplyMode,
-    /// Whether a read waits for its read index to be applied before it is served.
-    pub read: ReadWaitMode,
-    /// Which events revoke a leader lease.
-    pub lease: LeaseScope,
+    /// Whether committed entries are only applied on the next tick, imitating a separate apply
+    /// thread that lags behind.
+    pub apply_on_next_tick: bool,
+    /// Whether a read is served before its read index is applied, possibly from stale state
+    /// (*thesis §6.4*).
+    pub read_before_applied: bool,
+    /// Whether a leader lease survives a leadership transfer or a membership change, and is revoked
+    /// only by a new term, which is unsafe.
+    pub lease_outlives_changes: bool,
     /// Which index to record in a local snapshot.
     pub snapshot_index: SnapshotIndexSource,
     /// How the commit index is persisted and recovered after a restart.
@@ -59,36 +62,6 @@ pub enum AckMode {
     /// As soon as the write is proposed, like the HTTP 204 response of etcd's raftexample. An
     /// acknowledged write can then be lost.
     Proposed,
-}
-
-/// The point at which committed entries are applied.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum ApplyMode {
-    /// As soon as the node learns that the entries are committed.
-    #[default]
-    Immediately,
-    /// On the next tick, imitating a separate apply thread that lags behind.
-    NextTick,
-}
-
-/// Whether a read waits for its read index to be applied before it is served (*thesis §6.4*).
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum ReadWaitMode {
-    /// The read waits until its read index is applied.
-    #[default]
-    Applied,
-    /// The read is served immediately, possibly from stale state.
-    NoWait,
-}
-
-/// The events that revoke a leader lease before it expires.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub enum LeaseScope {
-    /// The lease is revoked by a new term, a leadership transfer or a membership change.
-    #[default]
-    Configuration,
-    /// The lease is revoked only by a new term, which is unsafe.
-    Term,
 }
 
 /// The index that is recorded in a local snapshot.
@@ -141,13 +114,10 @@ impl CommitPersistence {
     }
 }
 
-impl ReadWaitMode {
+impl Semantics {
     /// Returns the index that must be applied before serving a read with read index `index`.
     pub(crate) fn required_applied_index(self, index: u64) -> u64 {
-        match self {
-            ReadWaitMode::Applied => index,
-            ReadWaitMode::NoWait => 0,
-        }
+        if self.read_before_applied { 0 } else { index }
     }
 }
 

@@ -65,11 +65,7 @@ impl RaftNode {
         if self.conf.is_empty()
             && let Some(context) = context
         {
-            for step in context.steps() {
-                scratch
-                    .apply_conf_change(&step)
-                    .expect("adding members to an empty configuration is valid");
-            }
+            context.restore_members(&mut scratch);
         }
         scratch.apply_conf_change(change).ok()
     }

@@ -16,7 +16,7 @@
 
 use std::ops::Range;
 
-use bytes::Bytes;
+use bytes::{Buf as _, Bytes};
 use crc32fast::Hasher;
 use raft::eraftpb::ConfState;
 use squall_kit::codec::Reader;
@@ -37,9 +37,7 @@ const HEADER_BYTES: usize = 28;
 /// The location of the checksum, which covers everything after it.
 const CRC_RANGE: Range<usize> = 4..8;
 
-/// The offsets of the header's other fields.
-const INDEX_OFFSET: usize = 8;
-const TERM_OFFSET: usize = 16;
+/// The offset of the header's last field, the length of the configuration.
 const CONF_LENGTH_OFFSET: usize = 24;
 
 /// The decoded contents of a snapshot file.
@@ -129,20 +127,15 @@ fn header(position: LogPosition, conf_state: &ConfState) -> Vec<u8> {
 /// Decodes a snapshot file. Returns `None` if it is damaged or doesn't have the expected index and
 /// term.
 pub(super) fn decode(bytes: Vec<u8>, position: LogPosition) -> Option<SnapshotFile> {
-    let head = bytes.get(..HEADER_BYTES)?;
-    let number =
-        |at: usize| u64::from_le_bytes(head[at..at + 8].try_into().expect("slice is 8 bytes long"));
-    let word =
-        |at: usize| u32::from_le_bytes(head[at..at + 4].try_into().expect("slice is 4 bytes long"));
-
-    if head[..4] != MAGIC || word(4) != crc32fast::hash(&bytes[8..]) {
+    let mut head = bytes.get(..HEADER_BYTES)?.strip_prefix(&MAGIC)?;
+    if head.get_u32_le() != crc32fast::hash(&bytes[CRC_RANGE.end..]) {
         return None;
     }
-    if (LogPosition { index: number(INDEX_OFFSET), term: number(TERM_OFFSET) }) != position {
+    if (LogPosition { index: head.get_u64_le(), term: head.get_u64_le() }) != position {
         return None;
     }
 
-    let data_start = HEADER_BYTES.checked_add(word(CONF_LENGTH_OFFSET) as usize)?;
+    let data_start = HEADER_BYTES.checked_add(head.get_u32_le() as usize)?;
     if bytes.len() < data_start {
         return None;
     }
