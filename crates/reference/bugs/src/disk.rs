@@ -7,7 +7,7 @@ use squall_system::{BootContext, EffectKind, Halt, HaltReason, Nanos, RaftEvent,
 
 use crate::InjectionPoint;
 use crate::filter::{EffectFilter, Effects, NodeEffect, NodeInput};
-use crate::order::move_before_disk;
+use crate::order::{NEVER_DURABLE, move_before_disk};
 
 pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
     InjectedBug {
@@ -15,14 +15,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         description: "a failed write or fsync is ignored, and the node continues as if it had succeeded",
         origin: "etcd raftexample, which ignores the error from wal.Save",
         trigger: "a disk error is followed by a restart",
-        expected: &[
-            "spec/sync-skipped",
-            "durability",
-            "vote-persistence",
-            "log-persistence",
-            "election-safety",
-            "sut",
-        ],
+        expected: NEVER_DURABLE,
         scenario: "disk-storm",
         max_seeds: 20,
         injection: InjectionPoint::Filter(|| Box::new(IgnoresFailure::new(IgnoredFailures::Any))),

@@ -27,14 +27,10 @@ pub trait EffectFilter {
     /// Modifies the configuration of all nodes before the run. Unlike a change in
     /// [`misconfigure`](Self::misconfigure), this also affects the contract, so the checks know
     /// about it.
-    fn configure(&self, config: &mut Config) {
-        let _ = config;
-    }
+    fn configure(&self, _config: &mut Config) {}
 
     /// Modifies the configuration of a node as it starts, without the checks' knowledge.
-    fn misconfigure(&self, config: &mut Config) {
-        let _ = config;
-    }
+    fn misconfigure(&self, _config: &mut Config) {}
 
     /// Modifies the startup information that the node receives.
     fn misinform(&self, boot: BootContext) -> BootContext {
@@ -58,9 +54,7 @@ pub trait EffectFilter {
 
     /// Modifies the effects of one step. A step is either the node's startup, or a batch of inputs
     /// followed by a flush.
-    fn rewrite(&mut self, node: &RaftNode, effects: &mut Vec<NodeEffect>) {
-        let _ = (node, effects);
-    }
+    fn rewrite(&mut self, _node: &RaftNode, _effects: &mut Vec<NodeEffect>) {}
 }
 
 /// Lets a stateless bug act as its own filter, so that it needs no separate filter type.

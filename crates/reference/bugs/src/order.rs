@@ -13,20 +13,33 @@ use crate::filter::{EffectFilter, Effects, NodeEffect, NodeInput};
 const VOTES: &[MessageKind] = &[MessageKind::Vote, MessageKind::VoteResponse];
 const APPENDS: &[MessageKind] = &[MessageKind::AppendResponse];
 
+/// The checks that can catch a node that sends any message before its state is durable.
+const SENT_BEFORE_DURABLE: &[&str] = &[
+    "spec",
+    "commit-quorum",
+    "durability",
+    "vote-persistence",
+    "log-persistence",
+    "election-safety",
+];
+
+/// The checks that can catch a node that goes on although a write never becomes durable.
+pub(crate) const NEVER_DURABLE: &[&str] = &[
+    "spec/sync-skipped",
+    "durability",
+    "vote-persistence",
+    "log-persistence",
+    "election-safety",
+    "sut",
+];
+
 pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
     InjectedBug {
         id: "send-before-persist",
         description: "messages are sent before the state that they depend on is durable",
         origin: "Raft figure 2; raft-rs provides persisted_messages to prevent this",
         trigger: "the power fails after a message is sent but before the fsync",
-        expected: &[
-            "spec",
-            "commit-quorum",
-            "durability",
-            "vote-persistence",
-            "log-persistence",
-            "election-safety",
-        ],
+        expected: SENT_BEFORE_DURABLE,
         scenario: "crashes",
         max_seeds: 5,
         injection: InjectionPoint::Effects(|_, effects| {
@@ -67,14 +80,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         origin: "a pitfall of asynchronous storage, such as etcd's AsyncStorageWrites or \
              on_persist_ready in raft-rs",
         trigger: "the power fails before a submitted write completes",
-        expected: &[
-            "spec",
-            "commit-quorum",
-            "durability",
-            "vote-persistence",
-            "log-persistence",
-            "election-safety",
-        ],
+        expected: SENT_BEFORE_DURABLE,
         scenario: "crashes",
         max_seeds: 5,
         injection: InjectionPoint::Filter(|| Box::<EarlyCompletion>::default()),
@@ -84,14 +90,7 @@ pub(crate) static BUGS: &[InjectedBug<InjectionPoint>] = &[
         description: "the node never calls fsync",
         origin: "raft-java, which never syncs its log",
         trigger: "the power fails",
-        expected: &[
-            "spec/sync-skipped",
-            "durability",
-            "vote-persistence",
-            "log-persistence",
-            "election-safety",
-            "sut",
-        ],
+        expected: NEVER_DURABLE,
         scenario: "crashes",
         max_seeds: 5,
         injection: InjectionPoint::Effects(|_, effects| effects.retain(|effect| !is_sync(effect))),
