@@ -132,13 +132,9 @@ impl Reply {
     ///
     /// # Errors
     ///
-    /// Fails for a [`Reply::Error`]. If the user's input is to blame, the kind is
-    /// [`io::ErrorKind::InvalidInput`].
+    /// Fails for a [`Reply::Error`].
     pub fn into_result(self) -> io::Result<Reply> {
         match self {
-            Reply::Error { is_invalid_input: true, message } => {
-                Err(io::Error::new(io::ErrorKind::InvalidInput, message))
-            }
             Reply::Error { message, .. } => Err(io::Error::other(message)),
             reply => Ok(reply),
         }

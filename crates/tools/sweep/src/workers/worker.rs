@@ -102,8 +102,7 @@ impl WorkerHandle {
     ///
     /// # Errors
     ///
-    /// Fails if the worker reports an error, or can't be waited for. If the user's input is to blame,
-    /// the kind is [`io::ErrorKind::InvalidInput`].
+    /// Fails if the worker reports an error, or can't be waited for.
     pub fn receive(&mut self) -> io::Result<Result<Reply, Death>> {
         match self.replies.as_mut().and_then(read_reply) {
             Some(reply) => reply.into_result().map(Ok),
