@@ -46,9 +46,7 @@ fn annotation(
         properties += &format!(",file={},line=1", escape_property(&file));
     }
 
-    let message = [std::slice::from_ref(&problem.message), &problem.other_messages, &problem.lines]
-        .concat()
-        .join("\n");
+    let message = Vec::from_iter(problem.messages().chain(&problem.lines).cloned()).join("\n");
     format!("::error {properties}::{}", escape_data(&message))
 }
 

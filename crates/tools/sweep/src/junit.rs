@@ -62,7 +62,8 @@ fn scenario_suite(
         cases.push(test_case("expected failure", class, summary::MISSED, missed));
     }
     if scenario.bounded {
-        let slow = slow_recoveries(summary, scenario, &failures);
+        let slow = failures.iter().filter(|group| group.sig.check_name() == RECOVERY);
+        let slow = Vec::from_iter(slow.map(|group| failure_description(summary, group, scenario)));
         cases.push(test_case(RECOVERY, class, RecoveryBounds::FAILURE_SIGNATURE, &slow));
     }
     for point in &scenario.require {
@@ -151,12 +152,8 @@ fn inconclusive_runs(summary: &SweepSummary, scenario: &ScenarioSummary) -> Vec<
         scenario.inconclusive > 0 && group.examples.iter().any(|run| run.scenario == scenario.name)
     });
     let messages = groups.map(|group| {
-        format!(
-            "{}: {}\n{}",
-            format_count(group.seeds, "run", "runs"),
-            group.reason,
-            group.reproduce
-        )
+        let runs = format_count(group.seeds, "run", "runs");
+        format!("{runs}: {}\n{}", group.reason, group.reproduce)
     });
     messages.collect()
 }
@@ -184,16 +181,6 @@ fn check_names<'a>(
     // The recovery bound has a test case of its own.
     names.retain(|name| *name != RECOVERY);
     names
-}
-
-/// Returns a message for each group of runs that exceeded the bound on recovery times.
-fn slow_recoveries(
-    summary: &SweepSummary,
-    scenario: &ScenarioSummary,
-    failures: &[&FailureGroup],
-) -> Vec<String> {
-    let runs = failures.iter().filter(|failure| failure.sig.check_name() == RECOVERY);
-    runs.map(|failure| failure_description(summary, failure, scenario)).collect()
 }
 
 const RECOVERY: &str = CheckId::Recovery.name();

@@ -45,7 +45,6 @@ mod problems;
 pub mod record;
 pub mod record_set;
 pub mod recovery;
-mod remaining;
 mod run_record;
 pub mod shard;
 pub mod summary;
@@ -66,7 +65,7 @@ pub use manifest::{Seeds, VerifyPolicy};
 pub use markdown::render_markdown;
 pub use merge::{EarlyEnd, MergeScope, merge_records};
 pub use record::{ChunkFooter, ChunkRecord, CounterDistribution, CoverageTotals, RunTotals};
-pub use record_set::{RecordSet, RejectedRecord};
+pub use record_set::RecordSet;
 pub use recovery::RecoveryStats;
 pub use run_record::{
     Divergence, RESULT_FORMAT_VERSION, RunId, RunRecord, ViolationRecord, run_record_schema,

@@ -23,7 +23,7 @@ use squall_trace::BuildInfo;
 
 use crate::record::ChunkRecord;
 
-use crate::run_record::RESULT_FORMAT_VERSION;
+use crate::run_record::{RESULT_FORMAT_VERSION, json};
 
 /// The maximum number of chunks (batches of seeds) in a manifest. The number is limited because each
 /// chunk's results are saved in a separate file.
@@ -246,9 +246,7 @@ impl SweepManifest {
     /// Serializes the manifest as one newline-terminated line of JSON.
     #[must_use]
     pub fn to_json(&self) -> String {
-        let mut text = serde_json::to_string(self).expect("a manifest is serializable");
-        text.push('\n');
-        text
+        json(self)
     }
 
     fn hash(&self) -> String {

@@ -5,10 +5,8 @@ use squall_trace::text::{format_time, shell_quote};
 
 use crate::format::format_count;
 use crate::messages::count_messages;
-use crate::run_record::RunId;
-use crate::summary::{
-    FailureGroup, MAX_EXAMPLE_RUNS, NondeterministicRun, SetupErrorGroup, SweepSummary,
-};
+use crate::run_record::name_runs;
+use crate::summary::{FailureGroup, NondeterministicRun, SetupErrorGroup, SweepSummary};
 
 /// The maximum number of characters shown of a failure's message. The HTML report has all of it.
 const MAX_MESSAGE_CHARS: usize = 300;
@@ -58,10 +56,6 @@ impl Problem {
         if self.is_failure {
             self.lines.clone_from(&self.essentials);
         }
-    }
-
-    fn with_lines(self, lines: impl IntoIterator<Item = String>) -> Self {
-        Problem { lines: lines.into_iter().collect(), ..self }
     }
 }
 
@@ -127,7 +121,7 @@ fn nondeterminism(runs: &[NondeterministicRun]) -> Problem {
     if runs.len() > 1 {
         problem.title += &format!(" and {} more", runs.len() - 1);
     }
-    problem.with_lines(evidence.chain([found.reproduce.clone()]))
+    Problem { lines: evidence.chain([found.reproduce.clone()]).collect(), ..problem }
 }
 
 fn failure(summary: &SweepSummary, group: &FailureGroup) -> Problem {
@@ -179,11 +173,7 @@ fn other_messages(group: &FailureGroup) -> Vec<String> {
 
 /// Describes a setup error with the runs that it has ended, and the commands that show it.
 pub(crate) fn setup_error(summary: &SweepSummary, group: &SetupErrorGroup) -> Problem {
-    let named = Vec::from_iter(group.runs.iter().take(MAX_EXAMPLE_RUNS).map(RunId::to_string));
-    let mut title = format!("setup error in {}", named.join(", "));
-    if group.runs.len() > named.len() {
-        title += &format!(" and {} more", group.runs.len() - named.len());
-    }
+    let title = format!("setup error in {}", name_runs(&group.runs));
 
     let mut lines = vec![group.reproduce.clone()];
     if let Some(trace) = &group.trace {

@@ -13,6 +13,8 @@ use squall_trace::{
     CheckId, Circumstance, Question, Signature, Status, Tally, TestVerdict, Verdict, Violation,
 };
 
+use crate::summary::MAX_EXAMPLE_RUNS;
+
 /// The format version of run records, and of a sweep's manifest, chunks and summary. A manifest with a
 /// different major version is rejected.
 pub const RESULT_FORMAT_VERSION: &str = "1.0";
@@ -73,6 +75,16 @@ pub struct RunId {
 impl fmt::Display for RunId {
     fn fmt(&self, out: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(out, "{} seed {}", self.scenario, self.seed)
+    }
+}
+
+/// Names the first few `runs` and counts the others, as in `a seed 1, b seed 2 and 3 more`.
+pub(crate) fn name_runs<'a>(runs: impl IntoIterator<Item = &'a RunId>) -> String {
+    let mut runs = runs.into_iter();
+    let named = Vec::from_iter(runs.by_ref().take(MAX_EXAMPLE_RUNS).map(RunId::to_string));
+    match runs.count() {
+        0 => named.join(", "),
+        more => format!("{} and {more} more", named.join(", ")),
     }
 }
 

@@ -20,8 +20,7 @@ use squall_trace::{CheckCategory, Circumstance, Signature, Status, Wording};
 
 use crate::format::wrap_text;
 use crate::manifest::{ManifestScenario, SweepManifest};
-use crate::remaining::Remaining;
-use crate::run_record::{RunId, RunRecord, ViolationRecord};
+use crate::run_record::{RunId, RunRecord, ViolationRecord, name_runs};
 use crate::summary::{FailureGroup, MAX_EXAMPLE_RUNS, MessageGroup, SweepSummary, groups_to_trace};
 use crate::text::{advise_longer_deadline, format_explain_command, format_reproduce_command};
 
@@ -117,7 +116,8 @@ struct Tally {
     earlier: BTreeSet<String>,
     /// The runs, by the part of their message that tells them apart.
     messages: BTreeMap<String, MessageGroup>,
-    remaining: Remaining,
+    /// The runs with each other new label, which would still fail if this one were a known failure.
+    remaining: BTreeMap<String, BTreeSet<RunId>>,
 }
 
 impl Tally {
@@ -127,7 +127,7 @@ impl Tally {
             best_traced: None,
             earlier: first.earlier.clone(),
             messages: BTreeMap::new(),
-            remaining: Remaining::default(),
+            remaining: BTreeMap::new(),
         }
     }
 
@@ -135,7 +135,9 @@ impl Tally {
         let Occurrence { violation, position, earlier } = occurrence;
         self.earlier.retain(|label| earlier.contains(label));
         if violation.status == Status::New && !violation.sig.is_symptom() {
-            self.remaining.add(run, violation);
+            for other in run.new_violations().filter(|other| other.label() != violation.label()) {
+                self.remaining.entry(other.label()).or_default().insert(run.run_id());
+            }
         }
 
         let example = || Example { run: run.clone(), position: *position };
@@ -156,6 +158,12 @@ impl Tally {
         };
         let group = self.messages.entry(key).or_insert(MessageGroup { message, runs: Vec::new() });
         group.runs.push(run.run_id());
+    }
+
+    /// Returns a sentence for each failure that would remain if this one were known.
+    fn describe_remaining(&self) -> Vec<String> {
+        let others = self.remaining.iter();
+        others.map(|(label, runs)| format!("This leaves {label} in {}.", name_runs(runs))).collect()
     }
 
     /// Returns the runs by message, starting with the most frequent message.
@@ -263,7 +271,7 @@ fn group(manifest: &SweepManifest, tally: &Tally, example: &Example) -> FailureG
         explanation: violation.explanation.clone(),
         longer_deadline,
         remarks: violation.remarks.clone(),
-        remaining: tally.remaining.describe(),
+        remaining: tally.describe_remaining(),
         reproduce,
         earliest,
         trace: None,
@@ -393,16 +401,10 @@ impl RunRecord {
         let run = self.run_id();
         let mut lines = Vec::new();
         for Occurrence { violation, position, .. } in occurrences(self) {
-            if violation.status == Status::New && is_identified(&violation.sig, &violation.remarks)
-            {
-                let name = format!("{}-{}-{position}", suggested_name(&violation.sig), run.seed);
-                lines.extend(entry(
-                    &name,
-                    &run,
-                    &violation.sig,
-                    &violation.circumstances,
-                    &violation.message,
-                ));
+            let ViolationRecord { status, sig, circumstances, message, remarks, .. } = violation;
+            if *status == Status::New && is_identified(sig, remarks) {
+                let name = format!("{}-{}-{position}", suggested_name(sig), run.seed);
+                lines.extend(entry(&name, &run, sig, circumstances, message));
             }
         }
         lines
