@@ -28,11 +28,6 @@ pub struct SimulationReport {
 }
 
 impl SimulationReport {
-    pub(crate) fn new(mut run: PlannedRun) -> Self {
-        let report = run.run_to_verdict();
-        SimulationReport::from_parts(run, report)
-    }
-
     /// Creates the result of a `run` that has already been simulated.
     pub(crate) fn from_parts(run: PlannedRun, report: RunReport) -> Self {
         SimulationReport { run, report, events: OnceLock::new() }

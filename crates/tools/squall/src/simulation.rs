@@ -138,7 +138,9 @@ impl Simulation {
     }
 
     pub(crate) fn run_scenario(&self, scenario: &Scenario, seed: u64) -> SimulationReport {
-        SimulationReport::new(self.plan(scenario, seed))
+        let mut run = self.plan(scenario, seed);
+        let report = run.run_to_verdict();
+        SimulationReport::from_parts(run, report)
     }
 
     pub(crate) fn plan(&self, scenario: &Scenario, seed: u64) -> PlannedRun {
