@@ -15,7 +15,6 @@ use std::collections::VecDeque;
 
 use squall_system::{DiskError, DiskOutcome, Effect, FileEffect, ResolvedEffect};
 
-use super::fault::OperationKind;
 use super::outcome::{OpOutcome, OpRandomness};
 use super::{Disk, InjectedDiskFault};
 
@@ -75,8 +74,7 @@ impl Disk {
         lookahead.injected.clear();
         lookahead.written_back.clear();
 
-        let outcome =
-            lookahead.decide_outcome(randomness, OperationKind::of(effect), effect.path(), false);
+        let outcome = lookahead.decide_outcome(effect, randomness, false);
         let result = lookahead.execute(effect, randomness, outcome).map(|_| ());
         let injected = lookahead.take_injected_faults();
         self.calls.lookahead = Some(lookahead);

@@ -5,7 +5,6 @@ use std::ops::Range;
 use squall_system::options::SECOND;
 use squall_system::{CrashModel, DiskError, Effect, FilePath, Nanos};
 
-use super::fault::OperationKind;
 use super::inode::{Covered, Inode, Order, RECORD_BYTES};
 use super::namespace::{DirectoryId, InodeId, Settled};
 use super::outcome::{OpOutcome, OpRandomness, Stamp};
@@ -198,10 +197,9 @@ impl Disk {
         assert!(self.calls.is_idle(), "a blocking call can't overlap a sync");
         self.discard_lookahead();
 
-        let path = effect.path();
         let randomness = OpRandomness::draw(&mut self.outcomes);
-        let outcome = self.decide_outcome(randomness, OperationKind::of(effect), path, crashes);
-        self.sync(path, scope, outcome)
+        let outcome = self.decide_outcome(effect, randomness, crashes);
+        self.sync(effect.path(), scope, outcome)
     }
 
     /// Returns the scope of a whole file if `range` is `None`, and otherwise of the data in that range.

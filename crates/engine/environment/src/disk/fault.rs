@@ -21,7 +21,7 @@
 
 use std::sync::Arc;
 
-use squall_system::{Effect, FilePath, Nanos};
+use squall_system::{Effect, EffectKind, FilePath, Nanos};
 
 use super::outcome::OpOutcome;
 use crate::rng::{MILLION, hits, mix};
@@ -85,28 +85,6 @@ pub struct InjectedDiskFault {
     pub bytes: u64,
 }
 
-/// A class of file operation, which determines the disk faults that can affect it.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum OperationKind {
-    Write,
-    /// A change to names or metadata, such as a truncation, rename or removal.
-    Change,
-    Sync,
-    SyncDir,
-}
-
-impl OperationKind {
-    #[inline]
-    pub(super) fn of<M>(effect: &Effect<M>) -> Self {
-        match effect {
-            Effect::Append { .. } | Effect::Write { .. } => OperationKind::Write,
-            Effect::Sync { .. } | Effect::SyncData { .. } => OperationKind::Sync,
-            Effect::SyncDir { .. } => OperationKind::SyncDir,
-            _ => OperationKind::Change,
-        }
-    }
-}
-
 impl DiskFaultRates {
     /// Returns the rate of a kind of fault, or 0 if that kind isn't controlled by a rate.
     #[must_use]
@@ -143,14 +121,15 @@ impl DiskFaultRates {
 
     /// Decides an operation's outcome from the random number `word`. If several faults fire, the
     /// first one checked takes precedence.
-    pub(super) fn outcome(&self, word: u64, operation: OperationKind) -> OpOutcome {
+    pub(super) fn outcome<M>(&self, word: u64, effect: &Effect<M>) -> OpOutcome {
         let fires = |kind| fires(word, kind, self.rate_of(kind));
-        let is_sync = matches!(operation, OperationKind::Sync | OperationKind::SyncDir);
+        let is_sync = effect.is_sync();
+        let is_write = matches!(effect, Effect::Append { .. } | Effect::Write { .. });
 
         if fires(DiskFault::IoError) {
             return OpOutcome::Fails(mix(word));
         }
-        if operation == OperationKind::Sync && fires(DiskFault::SyncDrops) {
+        if effect.kind() == EffectKind::Sync && fires(DiskFault::SyncDrops) {
             return OpOutcome::SyncDrops { evicts: mix(word) & 1 == 1 };
         }
         if is_sync && (fires(DiskFault::SyncKeeps) || fires(DiskFault::SyncDrops)) {
@@ -159,7 +138,7 @@ impl DiskFaultRates {
         if is_sync && fires(DiskFault::LyingSync) {
             return OpOutcome::LyingSync;
         }
-        if operation == OperationKind::Write && fires(DiskFault::Misdirect) {
+        if is_write && fires(DiskFault::Misdirect) {
             return OpOutcome::Misdirected(mix(word));
         }
         OpOutcome::Whole
