@@ -23,25 +23,25 @@ pub fn split_into_groups(groups: &[NodeSet], all: NodeSet) -> Vec<DirectedLink> 
     }
 
     let together = |a, b| groups.iter().any(|group| group.contains(a) && group.contains(b));
-    pairs(all, all, |from, to| !together(from, to))
+    links_where(all, |from, to| !together(from, to))
 }
 
 /// Cuts all links to and from `node`. Cuts nothing if `node` isn't in `all`.
 #[must_use]
 pub fn isolate(node: NodeId, all: NodeSet) -> Vec<DirectedLink> {
-    pairs(all, all, |from, to| from == node || to == node)
+    links_where(all, |from, to| from == node || to == node)
 }
 
 /// Cuts all outgoing links of `node`. The node can still receive messages.
 #[must_use]
 pub fn cut_outgoing(node: NodeId, all: NodeSet) -> Vec<DirectedLink> {
-    pairs(all, all, |from, _| from == node)
+    links_where(all, |from, _| from == node)
 }
 
 /// Cuts all incoming links of `node`. The node can still send messages.
 #[must_use]
 pub fn cut_incoming(node: NodeId, all: NodeSet) -> Vec<DirectedLink> {
-    pairs(all, all, |_, to| to == node)
+    links_where(all, |_, to| to == node)
 }
 
 /// Cuts both directions between `a` and `b`.
@@ -81,7 +81,7 @@ pub fn cut_with_bridge(middle: NodeId, left: NodeSet, right: NodeSet) -> Vec<Dir
     );
 
     let all = left.union(right);
-    pairs(all, all, |from, to| left.contains(from) != left.contains(to))
+    links_where(all, |from, to| left.contains(from) != left.contains(to))
 }
 
 /// Cuts links so that each node receives from a different majority, like Jepsen's
@@ -115,16 +115,12 @@ pub fn majority_ring(order: &[NodeId]) -> Vec<DirectedLink> {
     cut
 }
 
-fn pairs(from: NodeSet, to: NodeSet, cut: impl Fn(NodeId, NodeId) -> bool) -> Vec<DirectedLink> {
-    let mut found = Vec::new();
-    for sender in from.iter() {
-        for receiver in to.iter() {
-            if sender != receiver && cut(sender, receiver) {
-                found.push((sender, receiver));
-            }
-        }
-    }
-    found
+/// Returns the links among the nodes in `all` that satisfy `is_cut`, ordered by sender and then by
+/// receiver.
+#[must_use]
+pub fn links_where(all: NodeSet, is_cut: impl Fn(NodeId, NodeId) -> bool) -> Vec<DirectedLink> {
+    let links = all.iter().flat_map(|from| all.iter().map(move |to| (from, to)));
+    links.filter(|&(from, to)| from != to && is_cut(from, to)).collect()
 }
 
 #[cfg(test)]
