@@ -6,21 +6,19 @@
 //! they are not recorded as events.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::Arc;
 
-use squall_checker::exit::ExitFacts;
 use squall_system::{FileTree, Nanos, NodeId, NodeSet, Random};
-use squall_trace::{EventKind, FaultId, Violation};
+use squall_trace::{FaultId, Violation};
 
-pub use crate::recorder::instrumentation::ThreadPanic;
-use crate::recorder::instrumentation::{ForbiddenLine, Instrumentation};
+pub use crate::recorder::instrumentation::{Reporter, ThreadPanic};
 
 /// The node ID with which messages are sent to the operator, and arrive from it.
 pub const OPERATOR: NodeId = 0;
 
 /// The operator of a system whose nodes exchange messages of type `M`.
 ///
-/// It must report [`EventKind::Ready`] for each start of a node that succeeds.
+/// It must report [`EventKind::Ready`](squall_trace::EventKind::Ready) for each start of a node
+/// that succeeds.
 ///
 /// This trait is for actions and their progress. A fact that is known before the run, such as a key
 /// of a description, belongs in the [`Contract`](squall_system::Contract).
@@ -124,13 +122,15 @@ pub enum Job {
     Compare(NodeSet),
     /// Leaves this table or field out of all later comparisons, because its divergence has been reported.
     IgnoreTable(String),
-    /// Asks this node for the members once, and reports [`EventKind::Members`] if it lists any.
+    /// Asks this node for the members once, and reports
+    /// [`EventKind::Members`](squall_trace::EventKind::Members) if it lists any.
     ListMembers(NodeId),
     /// Runs the user's final check, on a copy of each node's disk. These voters owe it an answer.
     Check(Vec<(NodeId, FileTree)>, NodeSet),
 }
 
-/// A `thread-stall` fault that has started. The node reports [`EventKind::ThreadStall`] if it strikes.
+/// A `thread-stall` fault that has started. The node reports
+/// [`EventKind::ThreadStall`](squall_trace::EventKind::ThreadStall) if it strikes.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PlannedThreadStall {
     /// The fault's ID.
@@ -209,58 +209,4 @@ pub struct OperatorContext {
     pub random: Box<dyn Random>,
     /// The destination of the events that the operator and the nodes observe.
     pub reporter: Reporter,
-}
-
-/// Records events on behalf of the operator or a node, at the end of its turn.
-#[derive(Clone)]
-pub struct Reporter(pub(crate) Arc<Instrumentation>);
-
-impl Reporter {
-    /// Queues an event.
-    pub fn report(&self, event: EventKind) {
-        self.0.push(event);
-    }
-
-    /// Returns whether the node whose turn it is still counts as
-    /// [joining](squall_checker::Roster::joining).
-    #[must_use]
-    pub fn is_joining(&self) -> bool {
-        self.0.is_joining()
-    }
-
-    /// Returns whether the node whose turn it is counts as [damaged](squall_checker::Roster::damaged).
-    #[must_use]
-    pub fn is_damaged(&self) -> bool {
-        self.0.is_damaged()
-    }
-
-    /// Returns the first incarnation of `node` after its latest power failure, or 0 if it has had
-    /// none. That incarnation may have yet to start.
-    #[must_use]
-    pub fn powered_since(&self, node: NodeId) -> u64 {
-        self.0.powered_since(node).unwrap_or(0)
-    }
-
-    /// Returns the sum of all jumps of the wall clock of `node`, in nanoseconds.
-    #[must_use]
-    pub fn clock_jumps(&self, node: NodeId) -> i64 {
-        self.0.clock_jumps(node)
-    }
-
-    /// Reports that `node` has logged a line that fails the assertion `name`, unless the node has
-    /// read damaged data.
-    pub fn report_forbidden_line(&self, node: NodeId, name: String, text: String) {
-        self.0.add_forbidden_line(node, ForbiddenLine { name, text });
-    }
-
-    /// Reports the death of a thread of `node`, which fails the run unless it has an exemption.
-    pub fn report_thread_panic(&self, node: NodeId, panic: ThreadPanic) {
-        self.0.add_thread_panic(node, panic);
-    }
-
-    /// Supplies the evidence for the halt that `node` is about to perform, and the
-    /// [`EventKind::ProgramExit`] to record unless the exit turns out to have been requested.
-    pub fn explain_halt(&self, node: NodeId, facts: ExitFacts, event: EventKind) {
-        self.0.set_exit(node, facts, event);
-    }
 }

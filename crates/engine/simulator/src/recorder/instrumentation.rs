@@ -9,7 +9,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use squall_checker::Checker;
 use squall_checker::exit::ExitFacts;
@@ -108,16 +108,6 @@ impl Instrumentation {
         self.is_fault_phase.store(false, Relaxed);
     }
 
-    /// Returns whether the node whose turn it is has yet to show that it has joined the cluster.
-    pub(crate) fn is_joining(&self) -> bool {
-        self.is_joining.load(Relaxed)
-    }
-
-    /// Returns whether the node whose turn it is may have lost durable data.
-    pub(crate) fn is_damaged(&self) -> bool {
-        self.is_damaged.load(Relaxed)
-    }
-
     /// Ends the current node's turn. Returns `true` if its macro calls have produced events.
     #[inline]
     pub(crate) fn end_turn(&self) -> bool {
@@ -148,24 +138,12 @@ impl Instrumentation {
         self.state.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    pub(crate) fn set_exit(&self, node: NodeId, facts: ExitFacts, event: EventKind) {
-        self.state().exits.insert(node, (facts, event));
-    }
-
     pub(crate) fn take_exit(&self, node: NodeId) -> Option<(ExitFacts, EventKind)> {
         self.state().exits.remove(&node)
     }
 
-    pub(crate) fn add_forbidden_line(&self, node: NodeId, line: ForbiddenLine) {
-        self.state().forbidden_lines.entry(node).or_default().push(line);
-    }
-
     pub(crate) fn take_forbidden_lines(&self, node: NodeId) -> Vec<ForbiddenLine> {
         self.state().forbidden_lines.remove(&node).unwrap_or_default()
-    }
-
-    pub(crate) fn add_thread_panic(&self, node: NodeId, panic: ThreadPanic) {
-        self.state().thread_panics.entry(node).or_default().push(panic);
     }
 
     pub(crate) fn take_thread_panics(&self, node: NodeId) -> Vec<ThreadPanic> {
@@ -174,10 +152,6 @@ impl Instrumentation {
 
     pub(crate) fn record_power_failure(&self, node: NodeId, next_incarnation: u64) {
         self.state().powered_since.insert(node, next_incarnation);
-    }
-
-    pub(crate) fn powered_since(&self, node: NodeId) -> Option<u64> {
-        self.state().powered_since.get(&node).copied()
     }
 
     pub(crate) fn record_clock_jump(&self, node: NodeId, by: i64) {
@@ -238,5 +212,59 @@ impl squall_assert::AssertionHandler for Instrumentation {
             self.push(EventKind::Buggify { node, name: name.into() });
         }
         fires
+    }
+}
+
+/// Records events on behalf of the operator or a node, at the end of its turn.
+#[derive(Clone)]
+pub struct Reporter(pub(crate) Arc<Instrumentation>);
+
+impl Reporter {
+    /// Queues an event.
+    pub fn report(&self, event: EventKind) {
+        self.0.push(event);
+    }
+
+    /// Returns whether the node whose turn it is still counts as
+    /// [joining](squall_checker::Roster::joining).
+    #[must_use]
+    pub fn is_joining(&self) -> bool {
+        self.0.is_joining.load(Relaxed)
+    }
+
+    /// Returns whether the node whose turn it is counts as [damaged](squall_checker::Roster::damaged).
+    #[must_use]
+    pub fn is_damaged(&self) -> bool {
+        self.0.is_damaged.load(Relaxed)
+    }
+
+    /// Returns the first incarnation of `node` after its latest power failure, or 0 if it has had
+    /// none. That incarnation may have yet to start.
+    #[must_use]
+    pub fn powered_since(&self, node: NodeId) -> u64 {
+        self.0.state().powered_since.get(&node).copied().unwrap_or(0)
+    }
+
+    /// Returns the sum of all jumps of the wall clock of `node`, in nanoseconds.
+    #[must_use]
+    pub fn clock_jumps(&self, node: NodeId) -> i64 {
+        self.0.clock_jumps(node)
+    }
+
+    /// Reports that `node` has logged a line that fails the assertion `name`, unless the node has
+    /// read damaged data.
+    pub fn report_forbidden_line(&self, node: NodeId, name: String, text: String) {
+        self.0.state().forbidden_lines.entry(node).or_default().push(ForbiddenLine { name, text });
+    }
+
+    /// Reports the death of a thread of `node`, which fails the run unless it has an exemption.
+    pub fn report_thread_panic(&self, node: NodeId, panic: ThreadPanic) {
+        self.0.state().thread_panics.entry(node).or_default().push(panic);
+    }
+
+    /// Supplies the evidence for the halt that `node` is about to perform, and the
+    /// [`EventKind::ProgramExit`] to record unless the exit turns out to have been requested.
+    pub fn explain_halt(&self, node: NodeId, facts: ExitFacts, event: EventKind) {
+        self.0.state().exits.insert(node, (facts, event));
     }
 }
