@@ -304,7 +304,8 @@ impl Injector<'_, '_> {
         if may_be_done {
             self.world.misses_mut().confirm(fault);
         } else {
-            self.world.misses_mut().record(fault, MissReason::Incomplete(last_refusal));
+            let reason = last_refusal.map_or(MissReason::Incomplete, MissReason::Refused);
+            self.world.misses_mut().record(fault, reason);
         }
         self.world.record_fault_end(cause, fault);
     }

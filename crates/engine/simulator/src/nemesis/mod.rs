@@ -91,7 +91,7 @@ fn initial_miss_reason(fault: &Fault) -> Option<MissReason> {
         | Fault::Hold(_)
         | Fault::Flap(_) => Some(MissReason::NoMessage),
         Fault::Reconfigure(_) | Fault::Transfer(_) | Fault::Membership(_) => {
-            Some(MissReason::Incomplete(None))
+            Some(MissReason::Incomplete)
         }
         Fault::Disk(_) => Some(MissReason::NoOperation),
         Fault::Pause(_) => Some(MissReason::NoInput),
