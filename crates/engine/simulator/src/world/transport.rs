@@ -65,19 +65,26 @@ impl Transport {
         let nodes = cluster.total_nodes();
         assert!(nodes <= NodeSet::MAX, "{nodes} nodes exceed the maximum of {}", NodeSet::MAX);
 
-        let mut names = Vec::new();
-        let network = network(scenario, NodeSet::first_n(nodes), &mut names, rng);
+        let network = Network::new(scenario.net, rng);
 
         let ends = nodes as usize + 1;
-        Transport {
+        let mut transport = Transport {
             network: if link.loss { network } else { network.with_caller_managed_partitions() },
             nodes,
-            names,
+            names: Vec::new(),
             arrived: vec![0; ends * ends],
             known_down: vec![NodeSet::EMPTY; ends],
             held: Vec::new(),
             holds: Vec::new(),
+        };
+
+        // Apply the scenario's permanent per-link conditions.
+        for LinkOptions { shape, kinds, quality, .. } in &scenario.links {
+            let (links, _) = resolve_named_links(shape, NodeSet::first_n(nodes), rng);
+            let scope = transport.scope(Some(links), kinds);
+            transport.network.set_permanent_conditions(&scope, *quality);
         }
+        transport
     }
 
     /// Returns the number of nodes.
@@ -93,13 +100,27 @@ impl Transport {
         &mut self.network
     }
 
-    /// Returns a `MessageScope` that matches the selected messages on `links`.
+    /// Returns a `MessageScope` that matches the selected messages on `links`, and registers any new
+    /// message names. An empty list of selectors matches all messages.
     pub(crate) fn scope(
         &mut self,
         links: Option<Vec<(u64, u64)>>,
         selectors: &[MessageSelector],
     ) -> MessageScope {
-        scope(links, selectors, &mut self.names)
+        let kinds = if selectors.is_empty() { u64::MAX } else { 0 };
+        let mut scope = MessageScope { links, kinds, names: Vec::new() };
+        for selector in selectors {
+            match *selector {
+                MessageSelector::Kind(kind) => scope.kinds |= 1 << kind as u64,
+                MessageSelector::Name(name) => {
+                    if !self.names.contains(&name) {
+                        self.names.push(name);
+                    }
+                    scope.names.extend(self.names.iter().position(|known| *known == name));
+                }
+            }
+        }
+        scope
     }
 
     /// Returns the properties of a message that the network needs, such as its size and type.
@@ -107,17 +128,6 @@ impl Transport {
     pub(super) fn message_info(&self, summary: &MessageSummary) -> MessageInfo {
         let name = self.names.iter().position(|name| name.as_str() == summary.label());
         MessageInfo { bytes: summary.bytes, kind: summary.kind as u8, name }
-    }
-
-    /// Returns the fault that is cutting the link, if any.
-    pub(crate) fn cut_by(&self, from: NodeId, to: NodeId) -> Option<FaultNumber> {
-        self.network.partitioning_fault(from, to)
-    }
-
-    /// Returns `true` if a clog holds back the messages that arrive on the link.
-    #[inline]
-    pub(crate) fn is_delivery_blocked(&self, from: u64, to: u64) -> bool {
-        self.network.is_delivery_blocked(from, to)
     }
 
     /// Records an arrival, and returns `true` if a later message on the same link has already
@@ -151,43 +161,4 @@ impl Transport {
         }
         has_changed
     }
-}
-
-/// Converts message selectors to a `MessageScope`, and adds any new message names to `names`. An
-/// empty list of selectors matches all messages.
-fn scope(
-    links: Option<Vec<(u64, u64)>>,
-    selectors: &[MessageSelector],
-    names: &mut Vec<MessageName>,
-) -> MessageScope {
-    let kinds = if selectors.is_empty() { u64::MAX } else { 0 };
-    let mut scope = MessageScope { links, kinds, names: Vec::new() };
-    for selector in selectors {
-        match *selector {
-            MessageSelector::Kind(kind) => scope.kinds |= 1 << kind as u64,
-            MessageSelector::Name(name) => {
-                if !names.contains(&name) {
-                    names.push(name);
-                }
-                scope.names.extend(names.iter().position(|known| *known == name));
-            }
-        }
-    }
-    scope
-}
-
-/// Builds the network with the scenario's permanent per-link conditions.
-fn network(
-    scenario: &Scenario,
-    all: NodeSet,
-    names: &mut Vec<MessageName>,
-    rng: &KeyedRng,
-) -> Network {
-    let mut network = Network::new(scenario.net, rng);
-
-    for LinkOptions { shape, kinds, quality: conditions, .. } in &scenario.links {
-        let (links, _) = resolve_named_links(shape, all, rng);
-        network.set_permanent_conditions(&scope(Some(links), kinds, names), *conditions);
-    }
-    network
 }
