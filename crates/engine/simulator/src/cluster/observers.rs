@@ -33,7 +33,7 @@ pub(super) fn link(
         node: node.id,
         instrumentation: Arc::clone(&world.instrumentation),
         is_founder: initial_voters(world.plan).contains(node.id) && node.replaced_by.is_none(),
-        members: world.checker().roster().members(),
+        members: world.roster().members(),
         shared: Rc::clone(shared),
     };
     shared.running.borrow_mut().insert(node.id);

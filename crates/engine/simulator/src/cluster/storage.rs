@@ -227,7 +227,7 @@ impl Storage {
     pub(super) fn judge_forbidden_lines(&self, world: &mut World<'_>, cause: u64) {
         let node = self.node;
         for ForbiddenLine { name, text } in world.instrumentation.take_forbidden_lines(node) {
-            if world.checker().roster().damaged().contains(node) {
+            if world.roster().damaged().contains(node) {
                 let detail = format!("n{node} logged `{name}` after it had read damaged data");
                 let applied = AppliedExemption::new(Exemption::DamagedNode, [node], detail);
                 world.exempt(applied.excusing(&Signature::of_sut("assertion", &name)));

@@ -323,7 +323,7 @@ impl Injector<'_, '_> {
         let able = self.cluster.intact(self.world).intersection(self.world.phases.healed);
 
         let mut staying = membership.voters.union(membership.learners);
-        for change in self.world.checker().roster().unfinished_changes() {
+        for change in self.world.roster().unfinished_changes() {
             match change {
                 ConfChange::Remove(node) => staying.remove(node),
                 ConfChange::AddVoter(node) | ConfChange::AddLearner(node) => staying.insert(node),
@@ -336,13 +336,13 @@ impl Injector<'_, '_> {
 
     /// Returns whether the healed cluster has yet to confirm a membership change, and must do so.
     pub(crate) fn has_changes_to_repeat(&self) -> bool {
-        !self.world.checker().roster().unfinished_changes().is_empty() && self.must_accept_changes()
+        !self.world.roster().unfinished_changes().is_empty() && self.must_accept_changes()
     }
 
     /// Repeats the unfinished membership changes. Any of them may be blocking the others, so none
     /// waits for its turn.
     pub(crate) fn repeat_changes(&mut self) {
-        let changes = self.world.checker().roster().unfinished_changes();
+        let changes = self.world.roster().unfinished_changes();
         self.cancel_requests();
         for change in changes {
             let steps = members::one_at_a_time(&[change], false).into();
@@ -352,7 +352,7 @@ impl Injector<'_, '_> {
 
     /// Returns whether the healed cluster has no change in doubt, and no reason to decline another.
     pub(crate) fn must_accept_new_member(&self) -> bool {
-        self.world.checker().roster().unfinished_changes().is_empty() && self.must_accept_changes()
+        self.world.roster().unfinished_changes().is_empty() && self.must_accept_changes()
     }
 
     /// Makes the spare `node` a voter, directly or as a learner first. The requests have no deadline.
@@ -367,7 +367,7 @@ impl Injector<'_, '_> {
 
     /// Notes the outcome of the membership changes, now that none is left to repeat.
     pub(crate) fn assess_changes(&mut self) {
-        let changes = self.world.checker().roster().unfinished_changes();
+        let changes = self.world.roster().unfinished_changes();
         let outcome = if !self.has_requested_change() {
             HealthResult::NoChange
         } else if changes.is_empty() {

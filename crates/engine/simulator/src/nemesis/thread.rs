@@ -7,7 +7,6 @@
 //! also works in process, so it goes straight to the [scheduler](squall_system::late_thread).
 
 use squall_scenario::{ThreadStall, format_duration};
-use squall_system::NodeId;
 use squall_trace::FaultDetail;
 
 use super::{Inject, Injection, Injector, StartResult};
@@ -47,7 +46,9 @@ impl Inject for ThreadStall {
             injector.cluster[node].thread_stall = Some(injection.number);
             match self.late {
                 Some(delay) => injector.cluster[node].late_thread.begin(self.call, delay),
-                None => injector.assign_thread_stall(node, Some(stall.clone())),
+                None => {
+                    injector.cluster.assign(Job::StallThread(node, Some(stall.clone())));
+                }
             }
         }
         Ok(())
@@ -64,14 +65,8 @@ impl Injector<'_, '_> {
         for node in self.cluster.ids(|node| node.thread_stall.is_some_and(&is_over)).iter() {
             self.cluster[node].thread_stall = None;
             self.cluster[node].late_thread.end();
-            self.assign_thread_stall(node, None);
+            self.cluster.assign(Job::StallThread(node, None));
             self.cluster[node].schedule_turn(self.world);
-        }
-    }
-
-    fn assign_thread_stall(&mut self, node: NodeId, stall: Option<PlannedThreadStall>) {
-        if let Some(operator) = &mut self.cluster.operator {
-            operator.assign(Job::StallThread(node, stall));
         }
     }
 }

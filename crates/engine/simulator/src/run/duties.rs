@@ -13,7 +13,7 @@ impl Simulator<'_> {
     /// A node that has stopped for good owes nothing, because a fault has destroyed it or its exit has been
     /// judged. Any other healed node is only left out if the duty is not its job, or with an exemption.
     pub(super) fn owing(&self, duty: Duty) -> NodeSet {
-        let roster = self.world.checker().roster();
+        let roster = self.world.roster();
         let owes = |node: &SimNode| {
             // A node that is down owes its restart, for which the steps wait first.
             let is_asked =
@@ -29,7 +29,7 @@ impl Simulator<'_> {
     /// A repeated change is about to end that doubt, without any check having looked at the node.
     pub(super) fn record_doubts_about_leaving(&mut self, leaving: NodeSet) {
         for id in leaving.iter() {
-            let is_in_doubt = self.world.checker().roster().seat(id) == Seat::InDoubt;
+            let is_in_doubt = self.world.roster().seat(id) == Seat::InDoubt;
             if is_in_doubt && self.cluster[id].is_up() {
                 let detail =
                     format!("an unanswered request may have taken n{id} out, so it need not serve");
@@ -43,7 +43,7 @@ impl Simulator<'_> {
     /// Call this once the health checks have had their chance to settle the doubts. The exemption for
     /// damage is recorded as soon as it begins.
     pub(super) fn record_lasting_doubts(&mut self) {
-        let roster = self.world.checker().roster();
+        let roster = self.world.roster();
         let doubtful = self.cluster.ids(|node| {
             node.lifecycle != NodeLifecycle::Halted
                 && roster.owes(node.id, Duty::BeReady) == Owed::Excused(Exemption::ChangeInDoubt)

@@ -129,10 +129,8 @@ impl Simulator<'_> {
     fn ask_for_members(&mut self, number: usize) -> bool {
         let voters = self.owing(Duty::AgreeOnMembers).intersection(self.owing(Duty::BeReady));
         let in_turn = voters.iter().nth(number % voters.len().max(1));
-        match (self.cluster.leader_of(voters).or(in_turn), &mut self.cluster.operator) {
-            (Some(node), Some(operator)) => operator.assign(Job::ListMembers(node)),
-            _ => false,
-        }
+        let asked = self.cluster.leader_of(voters).or(in_turn);
+        asked.is_some_and(|node| self.cluster.assign(Job::ListMembers(node)))
     }
 
     /// Returns the violation in a `comparison`, or else records why it has none.

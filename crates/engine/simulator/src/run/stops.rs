@@ -29,7 +29,7 @@ impl Simulator<'_> {
     /// Returns whether the node `id`, which `fault` has asked to stop, may have a reason not to.
     fn may_be_held_up(&self, id: NodeId, fault: FaultNumber) -> bool {
         // A leader may be waiting for a peer that is gone, or a new node for the cluster to admit it.
-        let roster = self.world.checker().roster();
+        let roster = self.world.roster();
         let lacks_peer = !roster.members().difference(self.intact_nodes()).is_empty();
         let owes = |duty| roster.owes(id, duty) == Owed::Yes;
         let is_established =

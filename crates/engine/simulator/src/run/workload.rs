@@ -113,7 +113,7 @@ impl Driver {
         let Some(running) = &mut self.running else { return };
         let view = View {
             now: world.now(),
-            members: world.checker().roster().members(),
+            members: world.roster().members(),
             is_ending: !world.phases.is_fault_phase(),
         };
 
