@@ -400,12 +400,11 @@ pub struct RunSize {
 }
 
 impl RunSize {
-    fn of(scenario: &Scenario, faults: usize, report: &RunReport) -> RunSize {
-        let cluster = &scenario.cluster;
+    fn of(plan: &Plan, report: &RunReport) -> RunSize {
         RunSize {
-            faults: faults as u64,
+            faults: plan.faults.len() as u64,
             operations: report.counters.invoked,
-            nodes: cluster.total_nodes(),
+            nodes: plan.scenario.cluster.total_nodes(),
             events: report.events,
         }
     }
@@ -479,27 +478,22 @@ struct Reproduction {
 impl Reproduction {
     fn new(
         candidate: ShrinkCandidate,
-        signature: Signature,
+        found: &Violation,
         plan: &Plan,
         report: &RunReport,
         timing: Timing,
     ) -> Self {
-        let size = RunSize::of(&plan.scenario, plan.faults.len(), report);
         let stretch = (report.election_timeout / plan.scenario.node.election_timeout()).max(1);
-        let found = report.verdict.new_violations().find(|found| found.signature == signature);
         Reproduction {
             candidate,
-            signature,
-            wording: found.and_then(Violation::wording),
-            circumstances: found.map(|found| found.circumstances.clone()).unwrap_or_default(),
-            size,
+            signature: found.signature.clone(),
+            wording: found.wording(),
+            circumstances: found.circumstances.clone(),
+            size: RunSize::of(plan, report),
             steps: report.steps,
             end: report.end_time,
             // Some of the final checks give their violations no time.
-            violated_at: found
-                .map(|found| found.at)
-                .filter(|at| *at > 0)
-                .unwrap_or(report.end_time),
+            violated_at: if found.at > 0 { found.at } else { report.end_time },
             timing,
             election_timeout: report.election_timeout,
             stretch,
@@ -563,16 +557,15 @@ impl InitialRuns {
         self.events += report.events;
 
         // The first new violation must be the failure that is being shrunk.
-        let Some(violation) = report.verdict.new_violations().next() else {
+        let Some(violation) = new_failure(&report) else {
             return Err(NotReproduced::NoFailure(report.verdict.name()));
         };
-        let found = violation.signature.clone();
-        if !signature.same_failure().matches(&found) {
-            return Err(NotReproduced::OtherFailure(found));
+        if !signature.same_failure().matches(&violation.signature) {
+            return Err(NotReproduced::OtherFailure(violation.signature.clone()));
         }
 
         self.strikes = aim::strikes(&plan.faults, &trace, violation);
-        Ok(Reproduction::new(candidate, found, &plan, &report, timing))
+        Ok(Reproduction::new(candidate, violation, &plan, &report, timing))
     }
 }
 
@@ -741,10 +734,8 @@ impl<'a> Search<'a> {
         let mut timing = Timing::default();
         let report = self.simulate(&plan, &mut |event| timing.observe(event));
 
-        let found = new_failure(&report)?;
-        let is_same = self.best.has_failure_of(found);
-        is_same
-            .then(|| Reproduction::new(candidate, found.signature.clone(), &plan, &report, timing))
+        let found = new_failure(&report).filter(|found| self.best.has_failure_of(found))?;
+        Some(Reproduction::new(candidate, found, &plan, &report, timing))
     }
 
     /// Returns `true` if a candidate reproduces the failure, without making it the best run.
@@ -794,13 +785,16 @@ impl<'a> Search<'a> {
         self.is_stopped |= self.events >= self.max_events;
     }
 
-    /// Reruns the best candidate and passes its events to `observer`.
-    fn observe(&mut self, observer: &mut dyn FnMut(&Event)) {
+    /// Reruns the best candidate and passes its events to `observer`. Returns `None` if the search has
+    /// stopped.
+    fn observe(&mut self, observer: &mut dyn FnMut(&Event)) -> Option<RunReport> {
         self.enforce_event_limit();
-        if !self.is_stopped {
-            let ShrinkCandidate { scenario, seed } = &self.best.candidate;
-            self.simulate(&crate::build_plan(scenario, *seed), observer);
+        if self.is_stopped {
+            return None;
         }
+
+        let ShrinkCandidate { scenario, seed } = &self.best.candidate;
+        Some(self.simulate(&crate::build_plan(scenario, *seed), observer))
     }
 
     /// Runs a plan, with the short wait if there is one, and counts its events.
@@ -919,7 +913,7 @@ impl<'a> Search<'a> {
         }
 
         // The failure is the same, but the run must also be small enough.
-        let mut failure = Reproduction::new(candidate, found, &plan, &report, timing);
+        let mut failure = Reproduction::new(candidate, violation, &plan, &report, timing);
         if is_limited && failure.size.weight() > weight_max {
             return None;
         }

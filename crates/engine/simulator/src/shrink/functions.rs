@@ -10,9 +10,9 @@ use std::collections::BTreeMap;
 use squall_scenario::{Fault, Scenario, ThreadStall};
 use squall_system::options::MILLISECOND;
 use squall_system::{Nanos, NodeId};
-use squall_trace::{Event, EventKind, FaultId, Violation};
+use squall_trace::{Event, EventKind, FaultId};
 
-use super::{Search, ShrinkCandidate, certain};
+use super::{Search, ShrinkCandidate, certain, new_failure};
 
 /// The number of stalls that are aimed at one function.
 const FOCUSED_STALLS: usize = 8;
@@ -37,7 +37,9 @@ pub(super) fn name(search: &mut Search<'_>) {
         return;
     }
     search.pass = "functions";
-    let Some((events, violation)) = rerun(search) else { return };
+    let mut events = Vec::new();
+    let Some(report) = search.observe(&mut |event| events.push(event.clone())) else { return };
+    let Some(violation) = new_failure(&report) else { return };
     let weight = 2 * search.best.size.weight();
 
     // A sampled function counts at its first entry, so naming it doesn't change the run.
@@ -129,17 +131,4 @@ fn aim(scenario: &mut Scenario, index: usize, function: &str) {
         stall.call = 1;
         stall.function = Some(function.to_owned());
     }
-}
-
-/// Returns the events and the violation of the best run, unless the search has stopped.
-fn rerun(search: &mut Search<'_>) -> Option<(Vec<Event>, Violation)> {
-    search.enforce_event_limit();
-    if search.is_stopped {
-        return None;
-    }
-    let plan = crate::build_plan(&search.best.candidate.scenario, search.best.candidate.seed);
-    let mut events = Vec::new();
-    let report = search.simulate(&plan, &mut |event| events.push(event.clone()));
-    let violation = report.verdict.new_violations().next()?.clone();
-    Some((events, violation))
 }

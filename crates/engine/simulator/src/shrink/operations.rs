@@ -65,14 +65,11 @@ fn fault_phase_operations(search: &mut Search<'_>) -> Vec<ScriptedOp> {
 
 /// Renames keys to `k0`, `k1`, ... and values to `1`, `2`, ... in order of appearance.
 fn renamed(script: &[ScriptedOp]) -> Vec<ScriptedOp> {
-    let mut keys = Vec::new();
-    let mut values = Vec::new();
-    let index = |of: &mut Vec<Bytes>, name: &Bytes| {
-        let known = of.iter().position(|known| known == name);
-        known.unwrap_or_else(|| {
-            of.push(name.clone());
-            of.len() - 1
-        })
+    let mut keys = BTreeMap::new();
+    let mut values = BTreeMap::new();
+    let index = |indexes: &mut BTreeMap<Bytes, usize>, name: &Bytes| {
+        let next = indexes.len();
+        *indexes.entry(name.clone()).or_insert(next)
     };
 
     let renamed = script.iter().map(|scripted| {

@@ -90,10 +90,6 @@ fn attempt(search: &mut Search<'_>, change: impl FnOnce(&mut Value)) -> bool {
     }
 
     let name = &best.scenario.name;
-    match parse_scenario(name, &document.to_string(), &[]) {
-        Ok(scenario) => {
-            search.attempt(ShrinkCandidate { scenario, seed: search.best.candidate.seed })
-        }
-        Err(_) => false,
-    }
+    let Ok(scenario) = parse_scenario(name, &document.to_string(), &[]) else { return false };
+    search.attempt(ShrinkCandidate { scenario, seed: search.best.candidate.seed })
 }

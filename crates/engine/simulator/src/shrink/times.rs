@@ -1,5 +1,7 @@
 //! A shrinking pass that shortens faults and idle time.
 
+use std::collections::BTreeSet;
+
 use squall_scenario::Scenario;
 use squall_system::Nanos;
 use squall_system::options::MILLISECOND;
@@ -93,13 +95,9 @@ fn minimize(search: &mut Search<'_>, now: Nanos, set: impl Fn(&mut Scenario, Nan
 }
 
 /// Returns the distinct start times of all faults and scripted operations, in order.
-fn start_times(scenario: &Scenario) -> Vec<Nanos> {
+fn start_times(scenario: &Scenario) -> BTreeSet<Nanos> {
     let faults = scenario.faults.iter().map(|fault| fault.at);
-    let mut all: Vec<Nanos> =
-        faults.chain(scenario.workload.script.iter().map(|op| op.at)).collect();
-    all.sort_unstable();
-    all.dedup();
-    all
+    faults.chain(scenario.workload.script.iter().map(|op| op.at)).collect()
 }
 
 /// Moves everything that starts at or after `start` earlier by `by`, and shortens the fault phase
