@@ -7,10 +7,12 @@ mod stall;
 
 use std::cell::{Cell, RefCell, RefMut};
 use std::collections::{BTreeMap, BTreeSet};
+use std::io;
 use std::rc::Rc;
 
-use squall_linux::{Exit, Meter, Program, Spin, StoppedProcess};
+use squall_linux::{Exit, Kernel, Machine, Meter, Observer, Program, Spin, StoppedProcess};
 use squall_posix::fs::FileSystem;
+use squall_posix::net::Network;
 use squall_simulator::observer::SharedRecords;
 use squall_simulator::operator::Reporter;
 use squall_system::{Nanos, NodeId, NodeSet};
@@ -114,6 +116,31 @@ impl Deployment {
         self.config.calibration.epoch.saturating_add_signed(self.reporter.clock_jumps(node))
     }
 
+    /// Creates a kernel for a node or the operator, which can't reach any other machine yet.
+    pub(super) fn new_kernel(
+        &self,
+        id: NodeId,
+        now: Nanos,
+        fs: FileSystem,
+        seed: u64,
+        observer: Rc<RefCell<dyn Observer>>,
+    ) -> io::Result<Kernel> {
+        let mut kernel = Kernel::new(Machine {
+            id,
+            user: self.config.description.user,
+            epoch: self.epoch_of(id),
+            now,
+            fs,
+            net: Network::new(id, 0, 0),
+            seed,
+            observer,
+            meter: self.meter.clone(),
+            mounts: self.config.description.clone(),
+        })?;
+        kernel.breakpoints.loops = self.config.calibration.spin_loops.clone();
+        Ok(kernel)
+    }
+
     pub(super) fn report(&self, event: EventKind) {
         if let EventKind::Sometimes { node, name, reached: true } = &event
             && name.ends_with("snapshot")
@@ -167,13 +194,9 @@ impl Deployment {
 
     /// Returns the nodes that have last booted with `release`.
     pub(super) fn nodes_on(&self, release: Release) -> NodeSet {
-        let mut nodes = NodeSet::EMPTY;
-        for (id, record) in self.nodes.borrow().iter() {
-            if record.release == Some(release) {
-                nodes.insert(*id);
-            }
-        }
-        nodes
+        let records = self.nodes.borrow();
+        let matching = records.iter().filter(|(_, record)| record.release == Some(release));
+        matching.map(|(id, _)| *id).collect()
     }
 
     /// Forgets the progress of a node that starts on an empty disk.

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 
 use serde::Deserialize;
 use serde_json::json;
-use squall_linux::{Exit, Kernel, Machine, Pipes};
+use squall_linux::{Exit, Kernel, Pipes};
 use squall_posix::net::{Network, address_of};
 use squall_simulator::operator::OPERATOR;
 use squall_system::diagnostics::format_truncated;
@@ -87,24 +87,12 @@ pub(crate) struct ClientProgram {
 
 impl ClientProgram {
     pub(crate) fn start(wire: Wire, launch: &Launch, now: Nanos, seed: u64) -> Result<Self, Exit> {
-        let epoch = wire.deployment.epoch_of(wire.node);
-        let wall_time = epoch + now;
+        let wall_time = wire.deployment.epoch_of(wire.node) + now;
         let mut files = files::create(seed, wall_time);
         files::add_config_files(&mut files, &launch.files, wall_time);
 
-        let mut kernel = Kernel::new(Machine {
-            id: wire.node,
-            user: wire.deployment.config.description.user,
-            epoch,
-            now,
-            fs: files,
-            net: Network::new(0, 0, 0),
-            seed,
-            observer: Log::new(&wire.deployment, wire.node, Some("client")),
-            meter: wire.deployment.meter.clone(),
-            mounts: wire.deployment.config.description.clone(),
-        })?;
-        kernel.breakpoints.loops = wire.deployment.config.calibration.spin_loops.clone();
+        let log = Log::new(&wire.deployment, wire.node, Some("client"));
+        let mut kernel = wire.deployment.new_kernel(wire.node, now, files, seed, log)?;
         kernel.start(&launch.program)?;
         let pipes = kernel.open_pipes();
 

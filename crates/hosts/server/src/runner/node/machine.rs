@@ -5,9 +5,9 @@ use std::net::SocketAddrV4;
 use std::rc::Rc;
 
 use squall_linux::volumes::data_directory;
-use squall_linux::{Exit, Kernel, Machine};
+use squall_linux::{Exit, Kernel};
 use squall_posix::fs::FileSystem;
-use squall_posix::net::{Network, Packet};
+use squall_posix::net::Packet;
 use squall_system::{
     BootContext, ConfigOverrides, Effect, Effects, Halt, Nanos, NodeId, NodeSet, Random, StartMode,
 };
@@ -67,23 +67,12 @@ impl NodeMachine {
         // Create a kernel that reports to the node's log, and can't reach any peer yet.
         let config = &deployment.config;
         let log = Log::new(deployment, boot.id, None);
-        let mut kernel = Kernel::new(Machine {
-            id: boot.id,
-            user: config.description.user,
-            epoch: deployment.epoch_of(boot.id),
-            now: 0,
-            fs: files,
-            net: Network::new(boot.id, 0, 0),
-            seed: boot.random.next_u64(),
-            observer: log.clone(),
-            meter: deployment.meter.clone(),
-            mounts: config.description.clone(),
-        })?;
+        let seed = boot.random.next_u64();
+        let mut kernel = deployment.new_kernel(boot.id, 0, files, seed, log.clone())?;
 
         // Apply the options that tune and observe the server's threads.
         kernel.timer_slack = config.description.timer_slack;
         kernel.breakpoints.reached = config.reached_functions.clone();
-        kernel.breakpoints.loops = config.calibration.spin_loops.clone();
         if config.writes_cores {
             kernel.keep_failed_processes();
         }
