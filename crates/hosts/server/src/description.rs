@@ -8,8 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::path::{Path, PathBuf};
 
 use squall_posix::net::address_of;
-use squall_scenario::Scenario;
-use squall_scenario::{ClusterOptions, TierName};
+use squall_scenario::{ClusterOptions, Scenario, TierName};
 use squall_system::options::{OptionValue, SECOND};
 use squall_system::server_contract::Replacement;
 use squall_system::{Capabilities, Nanos, NodeId, NodeSet, OptionSpec, RaftEventKind, Role};
@@ -162,7 +161,6 @@ pub(crate) struct CommandLine {
 }
 
 /// The lines of a server's output that mean something to Squall.
-#[derive(Default)]
 pub(crate) struct LogPatterns {
     pub(crate) roles: Vec<(Role, Pattern)>,
     pub(crate) ready: Vec<Pattern>,
@@ -316,6 +314,14 @@ impl Description {
             self.member.fill_placeholders(&|name| describe_node(node, name).unwrap_or_default())
         });
         entries.collect::<Vec<_>>().join(&self.separator)
+    }
+
+    /// Returns the requests of the HTTP interface, if the server has one.
+    pub(crate) fn operations(&self) -> Option<&Operations> {
+        match &self.interface {
+            Interface::Http(operations) => Some(operations),
+            Interface::None | Interface::Program(..) => None,
+        }
     }
 
     pub(crate) fn capabilities(&self) -> Capabilities {

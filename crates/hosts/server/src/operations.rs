@@ -4,6 +4,7 @@
 //! or a JSON string. They are therefore always [escaped](escape) to characters that are safe
 //! anywhere, and the server only ever stores the escaped form.
 
+use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use base64::Engine as _;
@@ -157,10 +158,8 @@ pub(crate) struct Operations {
     pub(crate) cas: Vec<Endpoint>,
     /// The compare-and-swap for an absent key.
     pub(crate) create: Vec<Endpoint>,
-    /// The requests that add and remove a member. Nodes that join by themselves need only the latter.
-    pub(crate) changes: Option<(Option<Endpoint>, Endpoint)>,
-    /// The requests that add and promote a learner.
-    pub(crate) learners: Option<(Endpoint, Endpoint)>,
+    /// The request for each kind of membership change. Nodes that join by themselves need no addition.
+    pub(crate) changes: BTreeMap<ChangeKind, Endpoint>,
     pub(crate) members: Option<MemberList>,
 }
 
@@ -170,8 +169,8 @@ impl Operations {
             delete: !self.delete.is_empty(),
             append: !self.append.is_empty(),
             cas: !self.cas.is_empty(),
-            membership: self.changes.is_some(),
-            learners: self.learners.is_some(),
+            membership: self.changes.contains_key(&ChangeKind::Remove),
+            learners: self.changes.contains_key(&ChangeKind::AddLearner),
             ..Capabilities::NONE
         }
     }
@@ -199,15 +198,6 @@ impl Operations {
     pub(crate) fn choices(&self) -> usize {
         let lists = [&self.get, &self.put, &self.delete, &self.append, &self.cas, &self.create];
         lists.map(Vec::len).into_iter().max().unwrap_or(1)
-    }
-
-    pub(crate) fn change_endpoint(&self, kind: ChangeKind) -> Option<&Endpoint> {
-        match kind {
-            ChangeKind::Add => self.changes.as_ref().and_then(|(add, _)| add.as_ref()),
-            ChangeKind::Remove => self.changes.as_ref().map(|(_, remove)| remove),
-            ChangeKind::AddLearner => self.learners.as_ref().map(|(add, _)| add),
-            ChangeKind::Promote => self.learners.as_ref().map(|(_, promote)| promote),
-        }
     }
 }
 

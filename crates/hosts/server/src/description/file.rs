@@ -40,14 +40,6 @@ impl Patterns {
     }
 }
 
-/// A number of nodes with its location in the file.
-#[derive(Deserialize, JsonSchema)]
-#[serde(transparent)]
-#[schemars(inline)]
-pub(super) struct NodeCount(
-    #[schemars(with = "u64", range(min = 1, max = 3))] pub(super) Spanned<u64>,
-);
-
 /// The alternatives of a setting, with their location in the file.
 #[derive(Deserialize, JsonSchema)]
 #[serde(transparent)]
@@ -65,14 +57,6 @@ pub(super) enum Alternative {
     Flag(bool),
 }
 
-/// The expected exits, with their location in the file.
-#[derive(Deserialize, JsonSchema)]
-#[serde(transparent)]
-#[schemars(inline)]
-pub(super) struct ExpectedExitList(
-    #[schemars(with = "Vec<ExpectedExit>")] pub(super) Spanned<Vec<ExpectedExit>>,
-);
-
 #[derive(Deserialize, JsonSchema)]
 #[serde(untagged, expecting = "invalid type: expected an exit status from 0 to 255, or a pattern")]
 #[schemars(inline)]
@@ -81,22 +65,14 @@ pub(super) enum ExpectedExit {
     Line(String),
 }
 
+// Each discriminant is the user's ID.
 #[derive(Clone, Copy, Default, Deserialize, JsonSchema)]
 #[serde(rename_all = "lowercase")]
 #[schemars(inline)]
 pub(super) enum User {
     #[default]
-    Nobody,
-    Root,
-}
-
-impl User {
-    pub(super) fn id(self) -> u32 {
-        match self {
-            User::Nobody => 65534,
-            User::Root => 0,
-        }
-    }
+    Nobody = 65534,
+    Root = 0,
 }
 
 #[derive(Clone, Copy, PartialEq, Deserialize, JsonSchema)]
@@ -168,7 +144,8 @@ pub(super) struct DescriptionFile {
     /// fast timers cheaper, but slows down one that counts their ticks. Default: none.
     pub(super) timer_slack: Option<Text>,
     /// The size of the smallest cluster that works, from 1 to 3. Default: 1.
-    pub(super) min_nodes: Option<NodeCount>,
+    #[schemars(with = "Option<u64>", range(min = 1, max = 3))]
+    pub(super) min_nodes: Option<Spanned<u64>>,
     /// The most voters with which a cluster can start, which is at least 3. Default: unlimited.
     #[schemars(with = "Option<u64>", range(min = 3))]
     pub(super) max_nodes: Option<Spanned<u64>>,
@@ -215,7 +192,8 @@ pub(super) struct DescriptionFile {
     pub(super) raft_events: Vec<Text>,
     /// The exits that the server makes on purpose, to be restarted by its supervisor. Each is an exit
     /// status, or a pattern for a line that directly precedes the exit.
-    pub(super) expected_exits: Option<ExpectedExitList>,
+    #[schemars(with = "Option<Vec<ExpectedExit>>")]
+    pub(super) expected_exits: Option<Spanned<Vec<ExpectedExit>>>,
     /// The reasons with which the server stops for a disk error, if they don't name it. Each is only exempt
     /// within 5 s of such an error. It must cover the whole message, unless it starts or ends with `*`.
     #[serde(default)]

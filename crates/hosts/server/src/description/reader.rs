@@ -17,8 +17,7 @@ use toml::de::DeTable;
 
 use super::file::{
     ActionTable, Alternative, ClientTable, DescriptionFile, Equivalents, ExpectedExit,
-    ExpectedExitList, MembersTable, NodeCount, OperationTable, OptionalOperation, Patterns,
-    Replace, Text,
+    MembersTable, OperationTable, OptionalOperation, Patterns, Replace, Text,
 };
 use super::{
     Action, Actions, CommandLine, Description, ExpectedExits, Interface, LogPatterns, NodeTier,
@@ -26,7 +25,7 @@ use super::{
 };
 use crate::Error;
 use crate::layout::{HERE, Layout};
-use crate::operations::{Endpoint, Meaning, MemberList, Operations};
+use crate::operations::{ChangeKind, Endpoint, Meaning, MemberList, Operations};
 use crate::options::KernelOptions;
 use crate::raft_events::{DeclaredEvents, REPORTABLE, quoted_names};
 use crate::template::Placeholder::{
@@ -110,8 +109,7 @@ impl Reader {
         let message = message.into();
         let label = label.into();
         let error = Diagnostic { code, message, source: 0, span, label, related: None, help: None };
-        self.errors.push(error);
-        self.errors.last_mut().expect("an error has been added")
+        self.errors.push_mut(error)
     }
 
     /// Parses the file, or reports the mistakes in its syntax, its keys and its types.
@@ -144,13 +142,23 @@ impl Reader {
             None => Template::parse("{ip}", [Ip][..].into()).expect("the template is valid"),
         };
 
-        let command = self.command(&file.command, &NODE_PLACEHOLDERS, Extras::Settings);
+        let command = self.node_command(&file.command);
         let previous_start = self.previous_start(file, &command);
         let start = self.start(file, &command);
 
         // A tier that serves the clients may be the only one to listen on the port.
         let serving = tiers.values().find(|tier| tier.serves_clients);
         let port = file.port.filter(|_| serving.is_none() || sends_requests_to_voters(file));
+
+        let election_timeout =
+            self.duration(&file.election_timeout, "election timeout", "10ms", "60s");
+        let mut optional = |text: &Option<Text>, name, least, most| {
+            text.as_ref().map(|text| self.duration(text, name, least, most))
+        };
+        let recovery_deadline =
+            optional(&file.recovery_deadline, "recovery deadline", "1s", "3600s");
+        let max_pause = optional(&file.max_pause, "pause", "1s", "3600s");
+        let timer_slack = optional(&file.timer_slack, "timer slack", "1ms", "1s");
 
         let description = Description {
             name: path.file_stem().unwrap_or_default().to_string_lossy().into_owned(),
@@ -164,31 +172,17 @@ impl Reader {
                 Replace::Restart => Replacement::Restart,
             }),
             tiers,
-            user: file.user.id(),
+            user: file.user as u32,
             environment: self.named(&file.env, &NODE_PLACEHOLDERS, Extras::Settings),
             files: self.files(&file.files),
             options: options(&settings),
             settings,
             member,
             separator: file.separator.clone().unwrap_or_else(|| ",".to_owned()),
-            election_timeout: self.duration(
-                &file.election_timeout,
-                "election timeout",
-                "10ms",
-                "60s",
-            ),
-            recovery_deadline: file
-                .recovery_deadline
-                .as_ref()
-                .map(|text| self.duration(text, "recovery deadline", "1s", "3600s")),
-            max_pause: file
-                .max_pause
-                .as_ref()
-                .map(|text| self.duration(text, "pause", "1s", "3600s")),
-            timer_slack: file
-                .timer_slack
-                .as_ref()
-                .map(|text| self.duration(text, "timer slack", "1ms", "1s")),
+            election_timeout,
+            recovery_deadline,
+            max_pause,
+            timer_slack,
             min_nodes: file.min_nodes.as_ref().map_or(1, |count| self.min_nodes(count, file)),
             max_nodes: file.max_nodes.as_ref().map_or(u64::MAX, |count| self.max_nodes(count)),
             max_unavailable: file.max_unavailable,
@@ -224,12 +218,8 @@ impl Reader {
     fn check_completeness(&mut self, file: &DescriptionFile, description: &Description) {
         for (name, Text(text)) in file.files.iter().filter(|(name, _)| name.contains('/')) {
             let message = format!("the file name `{name}` contains a slash");
-            self.error(
-                "S017",
-                text.span(),
-                message,
-                "the files are created directly in /squall/config",
-            );
+            let label = "the files are created directly in /squall/config";
+            self.error("S017", text.span(), message, label);
         }
 
         // Operations go to the nodes that serve the clients, and all other requests to the voters.
@@ -369,12 +359,8 @@ impl Reader {
             let nodes = *table.nodes.get_ref();
             if !(1..=MAX_TIER_NODES).contains(&nodes) {
                 let message = format!("the tier `{name}` has {nodes} nodes");
-                self.error(
-                    "S018",
-                    span.clone(),
-                    message,
-                    format!("expected 1 to {MAX_TIER_NODES}"),
-                );
+                let label = format!("expected 1 to {MAX_TIER_NODES}");
+                self.error("S018", span.clone(), message, label);
             }
             if tiers.len() == MAX_TIERS {
                 let label = format!("expected at most {MAX_TIERS}");
@@ -385,11 +371,10 @@ impl Reader {
                 self.error("S014", span.clone(), message, "only one tier can serve the clients");
             }
 
-            let mut command = |words| self.command(words, &NODE_PLACEHOLDERS, Extras::Settings);
             let mut tier = NodeTier {
-                command: command(&table.command),
+                command: self.node_command(&table.command),
                 previous_command: None,
-                setup: table.setup.as_deref().map(command),
+                setup: table.setup.as_ref().map(|words| self.node_command(words)),
                 nodes,
                 serves_clients: table.serves_clients,
                 port: table.port.or(file.port.filter(|_| table.serves_clients)).map(u16::from),
@@ -433,7 +418,7 @@ impl Reader {
     /// Reads the command of a previous release. Only the runs that start its program need that.
     fn previous_command(&mut self, words: &[Text], current: &CommandLine) -> CommandLine {
         let errors = self.errors.len();
-        let mut command = self.command(words, &NODE_PLACEHOLDERS, Extras::Settings);
+        let mut command = self.node_command(words);
         if command.arguments.is_empty() {
             command.arguments.clone_from(&current.arguments);
         }
@@ -495,7 +480,7 @@ impl Reader {
     /// Returns `command`, preceded by the description's wrapper if it has one.
     fn wrap(&mut self, file: &DescriptionFile, command: &CommandLine) -> CommandLine {
         let Some(words) = &file.wrapper else { return command.clone() };
-        let mut wrapper = self.command(words, &NODE_PLACEHOLDERS, Extras::Settings);
+        let mut wrapper = self.node_command(words);
         wrapper.arguments.push(Template::literal(command.program.display().to_string()));
         wrapper.arguments.extend_from_slice(&command.arguments);
         wrapper
@@ -514,17 +499,12 @@ impl Reader {
         let mut recover = file.recover.as_ref().map(|arguments| with(arguments.get_ref()));
         let restart = file.restart.as_deref().map(with);
 
-        let mut optional = |words: &Option<Vec<Text>>| {
-            words.as_ref().map(|words| self.command(words, &NODE_PLACEHOLDERS, Extras::Settings))
-        };
-        let setup = optional(&file.setup);
-        let join_setup = optional(&file.join_setup).or(setup.clone());
+        let setup = file.setup.as_ref().map(|words| self.node_command(words));
+        let join_setup = file.join_setup.as_ref().map(|words| self.node_command(words));
 
         // After a tool has done the recovery, an ordinary restart may be enough.
-        let recover_setup = file
-            .recover_setup
-            .as_ref()
-            .map(|words| self.command(words.get_ref(), &NODE_PLACEHOLDERS, Extras::Settings));
+        let recover_setup =
+            file.recover_setup.as_ref().map(|words| self.node_command(words.get_ref()));
         if recover_setup.is_some() && recover.is_none() {
             recover = Some(restart.as_ref().unwrap_or(&first).clone());
         }
@@ -535,10 +515,15 @@ impl Reader {
             restart,
             recover,
             recover_setup,
+            join_setup: join_setup.or(setup.clone()),
             setup,
-            join_setup,
             forms_by_joining: file.first.is_some(),
         }
+    }
+
+    /// Reads a command that runs on a node.
+    fn node_command(&mut self, words: &[Text]) -> CommandLine {
+        self.command(words, &NODE_PLACEHOLDERS, Extras::Settings)
     }
 
     fn command(
@@ -660,7 +645,7 @@ impl Reader {
             exits.after_disk_error.push(reason.clone());
         }
 
-        let Some(ExpectedExitList(list)) = &file.expected_exits else { return exits };
+        let Some(list) = &file.expected_exits else { return exits };
 
         for exit in list.get_ref() {
             match exit {
@@ -817,7 +802,7 @@ impl Reader {
         duration.unwrap_or_default()
     }
 
-    fn min_nodes(&mut self, NodeCount(count): &NodeCount, file: &DescriptionFile) -> u64 {
+    fn min_nodes(&mut self, count: &toml::Spanned<u64>, file: &DescriptionFile) -> u64 {
         let message = format!("`min-nodes` is {}", count.get_ref());
         if !(1..=3).contains(count.get_ref()) {
             self.error("S015", count.span(), message, "expected 1, 2 or 3");
@@ -830,12 +815,8 @@ impl Reader {
     fn max_nodes(&mut self, count: &toml::Spanned<u64>) -> u64 {
         if *count.get_ref() < 3 {
             let message = format!("`max-nodes` is {}", count.get_ref());
-            self.error(
-                "S015",
-                count.span(),
-                message,
-                "expected at least 3; see also `single-node`",
-            );
+            let label = "expected at least 3; see also `single-node`";
+            self.error("S015", count.span(), message, label);
         }
         *count.get_ref()
     }
@@ -937,30 +918,24 @@ impl Reader {
             &[key, value, &[Expect, ExpectBase64, Version]],
         );
 
-        let mut optional = |name, table: &Option<OperationTable>, inputs: &[&[Placeholder]]| {
-            table.as_ref().map(|table| self.endpoint(name, table, inputs))
-        };
-        let add = optional("add", &file.add, &[&[Id, Index, Ip]]);
-        let remove = optional("remove", &file.remove, &[node]);
-        let add_learner = optional("add-learner", &file.add_learner, &[&[Id, Index, Ip]]);
-        let promote = optional("promote", &file.promote, &[node]);
+        let mut changes = BTreeMap::new();
+        for (kind, table, inputs) in [
+            (ChangeKind::Add, &file.add, &[Id, Index, Ip][..]),
+            (ChangeKind::Remove, &file.remove, node),
+            (ChangeKind::AddLearner, &file.add_learner, &[Id, Index, Ip]),
+            (ChangeKind::Promote, &file.promote, node),
+        ] {
+            if let Some(table) = table {
+                changes.insert(kind, self.endpoint(kind.name(), table, &[inputs]));
+            }
+        }
 
         self.check_dependencies(file, cas.iter().any(Endpoint::sends_version));
         if get.is_empty() || put.is_empty() {
             return None;
         }
 
-        Some(Operations {
-            get,
-            put,
-            delete,
-            append,
-            cas,
-            create,
-            changes: remove.map(|remove| (add, remove)),
-            learners: add_learner.zip(promote),
-            members,
-        })
+        Some(Operations { get, put, delete, append, cas, create, changes, members })
     }
 
     fn equivalents(

@@ -300,7 +300,7 @@ impl TrialRun {
     }
 
     fn is_refusal(&self, response: &str) -> bool {
-        let Interface::Http(operations) = &self.server.description.interface else { return false };
+        let Some(operations) = self.server.description.operations() else { return false };
         let mut endpoints = operations.get.iter().chain(&operations.put);
         endpoints
             .any(|endpoint| matches!(endpoint.interpret(response), Some((Meaning::Refused, _))))

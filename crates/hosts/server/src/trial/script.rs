@@ -292,7 +292,7 @@ impl<'a> Script<'a> {
 
     /// Returns the reads whose responses have the version for a compare-and-swap, if that needs one.
     fn versioned_get(&self) -> Option<&'a [Endpoint]> {
-        let Interface::Http(operations) = &self.description.interface else { return None };
+        let operations = self.description.operations()?;
         operations.cas.iter().any(Endpoint::sends_version).then_some(&operations.get)
     }
 

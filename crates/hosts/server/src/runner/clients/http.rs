@@ -4,6 +4,7 @@
 
 use std::fmt;
 use std::net::SocketAddrV4;
+use std::rc::Rc;
 
 use httparse::{EMPTY_HEADER, ParserConfig, Status, parse_chunk_size};
 use squall_posix::net::{End, Error, Network, address_of};
@@ -60,6 +61,7 @@ struct Exchange<P> {
 
 /// A client whose requests each have a purpose of type `P`.
 pub(crate) struct HttpClient<P> {
+    deployment: Rc<Deployment>,
     idle: Vec<End>,
     exchanges: Vec<Exchange<P>>,
     /// Only a trial looks for TLS.
@@ -67,16 +69,15 @@ pub(crate) struct HttpClient<P> {
 }
 
 impl<P> HttpClient<P> {
-    pub(crate) fn new(deployment: &Deployment) -> Self {
+    pub(crate) fn new(deployment: Rc<Deployment>) -> Self {
         let tls = deployment.config.survey.clone().map(TlsDetector::new);
-        HttpClient { idle: Vec::new(), exchanges: Vec::new(), tls }
+        HttpClient { deployment, idle: Vec::new(), exchanges: Vec::new(), tls }
     }
 
     /// Sends a request to the server on `node`, and waits for its response until `deadline`.
     pub(crate) fn send(
         &mut self,
         net: &mut Network,
-        deployment: &Deployment,
         node: NodeId,
         request: &HttpRequest,
         purpose: P,
@@ -92,13 +93,13 @@ impl<P> HttpClient<P> {
         });
 
         // A task can name a node whose tier has no port. Nothing listens on port 0.
-        let port = deployment.config.port_of(node).unwrap_or(0);
+        let port = self.deployment.config.port_of(node).unwrap_or(0);
         let host = SocketAddrV4::new(address_of(node), port);
         let reused = self.idle.pop_if(|end| net.connection(*end).remote == host);
         let end = reused.or_else(|| net.connect(host)).expect("the node exists");
 
-        let text = format(deployment, request, host);
-        deployment.http_requests.update(|count| count + 1);
+        let text = format(&self.deployment, request, host);
+        self.deployment.http_requests.update(|count| count + 1);
         let unsent = net.write(end, text.as_bytes()).is_err().then_some(text);
         let is_head = request.line.starts_with("HEAD ");
         self.exchanges.push(Exchange {
@@ -193,9 +194,7 @@ fn format_headers(described: &[(&str, String)], host: SocketAddrV4, body_len: us
         .retain(|(name, _)| !described.iter().any(|(other, _)| other.eq_ignore_ascii_case(name)));
     headers.extend_from_slice(described);
 
-    let lines: Vec<String> =
-        headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect();
-    lines.concat()
+    headers.iter().map(|(name, value)| format!("{name}: {value}\r\n")).collect()
 }
 
 #[derive(Debug, PartialEq, Eq)]

@@ -16,7 +16,6 @@ use squall_system::{
 use squall_trace::{AppliedExemption, EventKind, Exemption};
 
 use super::http::{Completion, HttpClient, NoResponse};
-use crate::description::Interface;
 use crate::operations::{
     CHANGED, ChangeKind, Endpoint, HttpRequest, Meaning, MemberChange, Operations, reply, success,
     unknown,
@@ -95,17 +94,12 @@ pub(crate) struct Requests {
 }
 
 fn operations(deployment: &Deployment) -> &Operations {
-    match &deployment.config.description.interface {
-        Interface::Http(operations) => operations,
-        Interface::None | Interface::Program(..) => {
-            unreachable!("the server has an HTTP interface")
-        }
-    }
+    deployment.config.description.operations().expect("the server has an HTTP interface")
 }
 
 impl Requests {
     pub(crate) fn new(wire: Wire) -> Self {
-        let http = HttpClient::new(&wire.deployment);
+        let http = HttpClient::new(Rc::clone(&wire.deployment));
         Requests { wire, http, answers: Vec::new(), listed_members: None }
     }
 
@@ -144,7 +138,7 @@ impl Requests {
         deadline: Nanos,
     ) {
         let operations = operations(&self.wire.deployment);
-        let step = match (operations.change_endpoint(change.kind), &operations.members) {
+        let step = match (operations.changes.get(&change.kind), &operations.members) {
             // With `auto-join`, only the list tells whether a node has been added.
             (None, Some(_)) if change.kind == ChangeKind::Add => Step::Lookup(change),
             (None, _) => return self.answer(id, Reply::Failed(Refusal::Unsupported)),
@@ -158,7 +152,7 @@ impl Requests {
     pub(crate) fn ask_for_members(&mut self, net: &mut Network, peer: NodeId, deadline: Nanos) {
         if let Ok(request) = self.request(READINESS_READ, &Step::Admission, "") {
             let purpose = (READINESS_READ, Step::Admission);
-            self.http.send(net, &self.wire.deployment, peer, &request, purpose, deadline);
+            self.http.send(net, peer, &request, purpose, deadline);
         }
     }
 
@@ -181,12 +175,10 @@ impl Requests {
                 operations.read(self.choice(id)).fill_operation(variables, op, "")
             }
             Step::Change(change) => {
-                let endpoint =
-                    operations.change_endpoint(change.kind).expect("changes are supported");
                 let value = |placeholder| {
                     describe_node(change.node, placeholder).unwrap_or_else(|| known.to_owned())
                 };
-                endpoint.fill(variables, &value)
+                operations.changes[&change.kind].fill(variables, &value)
             }
             Step::Lookup(_) | Step::Admission => {
                 let list = operations.members.as_ref().expect("the server can list its members");
@@ -199,14 +191,7 @@ impl Requests {
         match self.request(id, &step, known) {
             Ok(request) => {
                 self.wire.request(id, format_args!("{} {}", request.line, request.body));
-                self.http.send(
-                    net,
-                    &self.wire.deployment,
-                    self.wire.node,
-                    &request,
-                    (id, step),
-                    deadline,
-                );
+                self.http.send(net, self.wire.node, &request, (id, step), deadline);
             }
             Err(missing) => {
                 self.wire.response(id, format_args!("({missing})"));
@@ -290,8 +275,7 @@ impl Requests {
                 self.compare(id, op, *version_reads, response)
             }
             Step::Change(change) => {
-                let endpoint =
-                    operations.change_endpoint(change.kind).expect("changes are supported");
+                let endpoint = &operations.changes[&change.kind];
                 endpoint.interpret(response).map(|(meaning, _)| match meaning {
                     Meaning::Ok => Next::Reply(CHANGED),
                     Meaning::Negative | Meaning::Refused => Next::refusal(Refusal::Overloaded),
@@ -433,9 +417,7 @@ fn look_up(
         // The list may be stale, so it doesn't prove that the node has been removed.
         (ChangeKind::Remove | ChangeKind::Promote, None) => Next::refusal(Refusal::InvalidChange),
         // The node joins by itself, so a later attempt will find it.
-        _ if operations.change_endpoint(change.kind).is_none() => {
-            Next::refusal(Refusal::Overloaded)
-        }
+        _ if !operations.changes.contains_key(&change.kind) => Next::refusal(Refusal::Overloaded),
         (_, name) => Next::Step(Step::Change(change), name.unwrap_or_default().to_owned()),
     })
 }
