@@ -197,8 +197,6 @@ pub(crate) struct Usage {
     pub(crate) temporary_files: Vec<(String, Vec<u8>)>,
     /// Whether the trial needs no more of the current run, so that the operator ends it.
     pub(crate) has_seen_enough: bool,
-    /// Whether the cluster of the current run has formed.
-    pub(crate) is_formed: bool,
     /// The version that a compare-and-swap has sent for each key and expected value.
     pub(crate) versions: BTreeMap<(Key, Value), String>,
     /// The number of times that each task has succeeded for each node, in the current run.

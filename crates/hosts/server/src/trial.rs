@@ -28,12 +28,11 @@ use squall_trace::{Event, EventKind, Phase};
 
 use crate::calibration::{Calibration, Survey, program_checksums, wording};
 use crate::cost::Cost;
-use crate::description::{Description, Interface};
+use crate::description::Description;
 use crate::monitor::Monitor;
-use crate::operations::escape;
+use crate::operations::{Operations, escape};
 use crate::raft_events::ReportedFields;
-use crate::runner::unchanged_tables;
-use crate::runner::{Binaries, can_fix_addresses};
+use crate::runner::{Binaries, can_fix_addresses, unchanged_tables};
 use crate::{Error, Server};
 use cache::{Cache, Lookup};
 pub use run::TrialRun;
@@ -129,7 +128,7 @@ impl Server {
         progress: &mut dyn FnMut(TrialProgress<'_>),
     ) -> Result<Server, Error> {
         let description = &self.description;
-        let cache = cache.map(|directory| Cache::new(directory, description, can_fix_addresses()));
+        let cache = cache.map(|directory| Cache::new(directory, description));
 
         match cache.as_ref().map_or(Lookup::Missing, Cache::load) {
             Lookup::Valid(calibration) => {
@@ -288,7 +287,6 @@ impl Trial<'_> {
         self.survey.borrow_mut().protocols.clear();
         self.survey.borrow_mut().task_successes.clear();
         self.survey.borrow_mut().has_seen_enough = false;
-        self.survey.borrow_mut().is_formed = false;
 
         // Run as for a trace, which also lists the run's inputs, and takes the stacks after a stall.
         let mut events = Vec::new();
@@ -297,9 +295,6 @@ impl Trial<'_> {
             server.run_with(&plan, None, survey, &mut |event| {
                 (self.progress)(TrialProgress::Event(event));
                 events.push(event.clone());
-                if let EventKind::Formed {} = event.kind {
-                    self.survey.borrow_mut().is_formed = true;
-                }
                 if has_seen_enough(&events) {
                     self.survey.borrow_mut().has_seen_enough = true;
                 }
@@ -542,7 +537,7 @@ impl Trial<'_> {
 
         // A server may encode its values, so any file is a suspect if the disk has not been used.
         let usage = self.survey.borrow();
-        let files = usage.temporary_files.iter().filter(|(_, bytes)| !bytes.is_empty());
+        let files = usage.temporary_files.iter();
         let suspects = files.filter(|(_, bytes)| !uses_disk || holds_value(bytes));
         let Some((path, _)) = suspects.max_by_key(|(_, bytes)| bytes.len()) else { return Ok(run) };
 
@@ -561,10 +556,7 @@ impl Trial<'_> {
         (self.progress)(TrialProgress::Step("performing each operation"));
         self.perform_operations("requests", Extent::Tasks)?;
 
-        let choices = match &self.description.interface {
-            Interface::Http(operations) => operations.choices(),
-            Interface::None | Interface::Program(..) => 1,
-        };
+        let choices = self.description.operations().map_or(1, Operations::choices);
         for number in 2..=choices {
             self.calibration.request_on_trial = Some(number - 1);
             let context = format!("this happens with request {number} of each list");

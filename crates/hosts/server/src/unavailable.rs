@@ -55,10 +55,6 @@ impl Binaries {
         Ok(())
     }
 
-    pub(crate) fn dumps_stacks(&self) -> bool {
-        false
-    }
-
     pub(crate) fn has_loop(&self, _: &str) -> bool {
         false
     }

@@ -540,17 +540,13 @@ impl Server {
                 keys,
             )
         };
-        if self.description.usual_nodes() == 3 {
-            // The removed node may have exited by itself.
-            keys += &after_removal(0, "crash", "for = '60m', target = 'subject', how = 'kill'");
-            keys += "optional = true\n";
-            keys += &after_removal(1, "partition", "for = '60m', shape = 'isolate-n3'");
-            keys += &after_removal(1 + TIME_TO_FALL_BEHIND, "destroy", "node = 'n1'");
-            keys += &after_removal(1 + TIME_TO_FALL_BEHIND, "destroy", "node = 'n2'");
-        } else {
-            keys += &after_removal(0, "destroy", "target = 'subject'");
-            keys += &after_removal(1, "destroy", "target = 'leader'");
-        }
+
+        // The removed node may have exited by itself.
+        keys += &after_removal(0, "crash", "for = '60m', target = 'subject', how = 'kill'");
+        keys += "optional = true\n";
+        keys += &after_removal(1, "partition", "for = '60m', shape = 'isolate-n3'");
+        keys += &after_removal(1 + TIME_TO_FALL_BEHIND, "destroy", "node = 'n1'");
+        keys += &after_removal(1 + TIME_TO_FALL_BEHIND, "destroy", "node = 'n2'");
 
         let requests =
             if as_learner { "[add-learner], [promote] or [remove]" } else { "[add] or [remove]" };

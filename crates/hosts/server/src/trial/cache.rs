@@ -14,7 +14,7 @@ use serde::{Deserialize, Serialize};
 use crate::calibration::{Calibration, checksum_of, program_checksums};
 use crate::description::Description;
 use crate::inputs::{ENTRIES, Inputs, compare, has_contents, is_path};
-use crate::runner::describe_inputs;
+use crate::runner::{can_fix_addresses, describe_inputs};
 
 /// The running executable, even if a newer build has replaced its file.
 const SQUALL: &str = "/proc/self/exe";
@@ -26,6 +26,7 @@ const LIMITS: [&str; 3] = ["min-nodes", "max-nodes", "max-value-bytes"];
 #[derive(Serialize, Deserialize)]
 struct Entry {
     calibration: Calibration,
+    /// Whether address randomization is off. A trial has more to check if it isn't.
     has_fixed_addresses: bool,
     /// The checksum of Squall's executable.
     squall: Option<u32>,
@@ -46,20 +47,14 @@ pub(super) enum Lookup {
 /// The file that stores the trial of one description.
 pub(super) struct Cache<'a> {
     description: &'a Description,
-    /// Whether address randomization is off. A trial has more to check if it isn't.
-    has_fixed_addresses: bool,
     path: PathBuf,
 }
 
 impl<'a> Cache<'a> {
-    pub(super) fn new(
-        directory: &Path,
-        description: &'a Description,
-        has_fixed_addresses: bool,
-    ) -> Self {
+    pub(super) fn new(directory: &Path, description: &'a Description) -> Self {
         let place = crc32fast::hash(description.layout.here.as_os_str().as_encoded_bytes());
         let path = directory.join(format!("{}-{place:08x}.json", description.name));
-        Cache { description, has_fixed_addresses, path }
+        Cache { description, path }
     }
 
     pub(super) fn load(&self) -> Lookup {
@@ -83,7 +78,7 @@ impl<'a> Cache<'a> {
         if let Some(key) = names.find(|key| keys.get(*key) != entry.keys.get(*key)) {
             return Some(format!("`{key}` has changed in the description"));
         }
-        if entry.has_fixed_addresses != self.has_fixed_addresses {
+        if entry.has_fixed_addresses != can_fix_addresses() {
             return Some("the permission to turn off address randomization has changed".to_owned());
         }
         if entry.squall != checksum_of(Path::new(SQUALL)).ok() {
@@ -131,7 +126,7 @@ impl<'a> Cache<'a> {
 
         self.write(&Entry {
             calibration: calibration.clone(),
-            has_fixed_addresses: self.has_fixed_addresses,
+            has_fixed_addresses: can_fix_addresses(),
             squall: checksum_of(Path::new(SQUALL)).ok(),
             keys: self.keys(),
             inputs,
