@@ -93,23 +93,18 @@ impl Cost {
         }
 
         let call = self.calls.first()?;
-        if call.name.ends_with("nanosleep") || call.name == "futex" {
-            let share = self.share_of_calls(call);
-            let name = call.name;
+        let name = call.name;
+        let share = self.share_of_calls(call);
+        if name.ends_with("nanosleep") || name == "futex" {
             return Some(format!(
                 "{share}% of its system calls are `{name}`, so `timer-slack` may help"
             ));
         }
 
         let failure = if call.has_failed { " and fail" } else { "" };
-        Some(match self.share_of_calls(call) {
-            51.. => format!("most system calls are `{}`{failure}", call.name),
-            share => {
-                format!(
-                    "it makes many system calls, of which {share}% are `{}`{failure}",
-                    call.name
-                )
-            }
+        Some(match share {
+            51.. => format!("most system calls are `{name}`{failure}"),
+            _ => format!("it makes many system calls, of which {share}% are `{name}`{failure}"),
         })
     }
 }

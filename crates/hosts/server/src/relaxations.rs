@@ -131,52 +131,37 @@ impl Server {
     fn format_if_relaxing(&self, key: RelaxingKey) -> Option<String> {
         let description = &self.description;
         let exits = &description.expected_exits;
-        let name = key.name();
 
         match key {
             RelaxingKey::MinNodes => {
-                let count = description.min_nodes;
-                (count > 1).then(|| format!("`{name} = {count}`"))
+                key.format_with(Some(description.min_nodes).filter(|count| *count > 1))
             }
             RelaxingKey::MaxNodes => {
-                let count = description.max_nodes;
-                (count < u64::MAX).then(|| format!("`{name} = {count}`"))
+                key.format_with(Some(description.max_nodes).filter(|count| *count < u64::MAX))
             }
-            RelaxingKey::MaxUnavailable => {
-                description.max_unavailable.map(|count| format!("`{name} = {count}`"))
-            }
-            RelaxingKey::MaxValueBytes => {
-                description.max_value_bytes.map(|bytes| format!("`{name} = {bytes}`"))
-            }
-            RelaxingKey::StopStatus => {
-                exits.stop_status.map(|status| format!("`{name} = {status}`"))
-            }
+            RelaxingKey::MaxUnavailable => key.format_with(description.max_unavailable),
+            RelaxingKey::MaxValueBytes => key.format_with(description.max_value_bytes),
+            RelaxingKey::StopStatus => key.format_with(exits.stop_status),
             RelaxingKey::TimerSlack => {
-                let slack = format_duration(description.timer_slack?);
-                Some(format!("`{name} = \"{slack}\"`"))
+                key.format_with(description.timer_slack.map(format_duration))
             }
             RelaxingKey::RecoveryDeadline => {
-                let deadline = description.recovery_deadline?;
-                let text = format!("`{name} = \"{}\"`", format_duration(deadline));
-                (deadline > self.default_patience()).then_some(text)
+                let longer =
+                    description.recovery_deadline.filter(|time| *time > self.default_patience());
+                key.format_with(longer.map(format_duration))
             }
             RelaxingKey::MaxPause => {
-                let pause = description.max_pause.filter(|pause| *pause < EXPIRY_PAUSE)?;
-                Some(format!("`{name} = \"{}\"`", format_duration(pause)))
-            }
-            RelaxingKey::AlwaysReplies => {
-                (!description.always_replies).then(|| format!("`{name} = false`"))
-            }
-            RelaxingKey::FirstStartFaults => {
-                (!description.allows_first_start_faults).then(|| format!("`{name} = false`"))
-            }
-            RelaxingKey::DamageFaults => {
-                (!description.allows_damage).then(|| format!("`{name} = false`"))
+                let pause = description.max_pause.filter(|pause| *pause < EXPIRY_PAUSE);
+                key.format_with(pause.map(format_duration))
             }
             RelaxingKey::UnsyncedFiles => {
-                let patterns = description.unsynced_files;
-                (!patterns.is_empty()).then(|| format!("`{name} = {patterns:?}`"))
+                key.format_with(Some(description.unsynced_files).filter(|list| !list.is_empty()))
             }
+            RelaxingKey::AlwaysReplies => key.format_if_off(description.always_replies),
+            RelaxingKey::FirstStartFaults => {
+                key.format_if_off(description.allows_first_start_faults)
+            }
+            RelaxingKey::DamageFaults => key.format_if_off(description.allows_damage),
             RelaxingKey::SingleNode => key.format_if(description.is_single_node),
             RelaxingKey::SkipsSync => key.format_if(description.skips_sync),
             RelaxingKey::HalfQuorumCommits => key.format_if(description.half_quorum_commits),
@@ -199,5 +184,15 @@ impl RelaxingKey {
     /// Formats the key's name without a value, if it `is_set`.
     fn format_if(self, is_set: bool) -> Option<String> {
         is_set.then(|| format!("`{}`", self.name()))
+    }
+
+    /// Formats the key with the value `false`, unless it `is_on`.
+    fn format_if_off(self, is_on: bool) -> Option<String> {
+        (!is_on).then(|| format!("`{} = false`", self.name()))
+    }
+
+    /// Formats the key with its `value`, if there is one. Strings get quotes, as in TOML.
+    fn format_with(self, value: Option<impl std::fmt::Debug>) -> Option<String> {
+        value.map(|value| format!("`{} = {value:?}`", self.name()))
     }
 }

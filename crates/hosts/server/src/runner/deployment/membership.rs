@@ -9,6 +9,7 @@ use squall_system::{ConfChange, NodeId, NodeSet};
 use crate::operations::{ChangeKind, MemberChange};
 
 /// The members of a cluster, and the nodes that enter or leave it in a special way.
+#[derive(Default)]
 pub(crate) struct Membership {
     members: NodeSet,
     /// The latest request to add each node as a learner or to promote it.
@@ -20,13 +21,7 @@ pub(crate) struct Membership {
 
 impl Membership {
     pub(crate) fn new(members: NodeSet) -> Self {
-        Membership {
-            members,
-            learner_changes: BTreeMap::new(),
-            retired: NodeSet::EMPTY,
-            replacements: NodeSet::EMPTY,
-            recovering: NodeSet::EMPTY,
-        }
+        Membership { members, ..Membership::default() }
     }
 
     /// Returns the members, assuming that every requested change has been made.

@@ -149,7 +149,7 @@ impl Service {
             Request::Op { op, .. } => return self.perform(machine, id, op),
             Request::Admin(_) if deployment.config.tier_of(machine.id).is_some() => {
                 let refusal = Reply::Failed(Refusal::NotLeader { hint: 0 });
-                return self.answer_at_once(machine, id, refusal);
+                return self.answer(machine, id, refusal);
             }
             Request::Admin(AdminRequest::Reconfigure { changes, .. }) => match changes[..] {
                 [change] => deployment.membership().request_change(change),
@@ -177,7 +177,7 @@ impl Service {
             (Client::Program(client), Some(change)) => client.change(id, change),
         };
         if let Some(refusal) = refusal {
-            self.answer_at_once(machine, id, refusal);
+            self.answer(machine, id, refusal);
         }
     }
 
@@ -202,7 +202,7 @@ impl Service {
             Client::Program(client) => client.perform(id, op),
         };
         if let Some(refusal) = refusal {
-            self.answer_at_once(machine, id, refusal);
+            self.answer(machine, id, refusal);
         }
     }
 
@@ -242,8 +242,8 @@ impl Service {
 
         // Queue the packets for other machines, and then the replies.
         machine.outbox.collect_packets(&mut machine.kernel.net);
-        for answer in answers {
-            self.answer(machine, answer);
+        for Answer { id, reply } in answers {
+            self.answer(machine, id, reply);
         }
     }
 
@@ -276,12 +276,8 @@ impl Service {
         }
     }
 
-    fn answer_at_once(&mut self, machine: &mut NodeMachine, id: RequestId, reply: Reply) {
-        self.answer(machine, Answer { id, reply });
-    }
-
     /// Records the outcome of a request, and queues its reply.
-    fn answer(&mut self, machine: &mut NodeMachine, Answer { id, mut reply }: Answer) {
+    fn answer(&mut self, machine: &mut NodeMachine, id: RequestId, mut reply: Reply) {
         let deployment = &machine.deployment;
         let has_succeeded = matches!(reply, Reply::Ok { .. });
 

@@ -7,7 +7,7 @@ use squall_system::NodeId;
 use squall_system::diagnostics::format_truncated;
 use squall_trace::{AppliedExemption, EventKind, Exemption, Signature, abridge};
 
-use super::log_lines::non_ascii_words;
+use super::log_lines::{non_ascii_words, words_of};
 use crate::runner::deployment::Deployment;
 
 /// The number of different states of coverage points that a run records.
@@ -140,8 +140,7 @@ pub(crate) fn report_failure(deployment: &Deployment, node: NodeId, title: &str,
 
 /// Converts a message to lowercase words with hyphens between them.
 fn name_of(message: &str) -> String {
-    let words = message.split(|c: char| !c.is_ascii_alphanumeric()).filter(|word| !word.is_empty());
-    let mut name = words.collect::<Vec<_>>().join("-").to_ascii_lowercase();
+    let mut name = words_of(message);
     name.truncate(MAX_NAME_BYTES);
     if !name.is_empty() {
         return name;
