@@ -121,10 +121,7 @@ impl Python {
         for id in &self.filter {
             table.find(id)?;
         }
-        let squall = match &self.squall {
-            Some(path) => path.canonicalize()?,
-            None => repo::squall(sh)?,
-        };
+        let squall = repo::squall_or_build(sh, self.squall.as_deref())?;
 
         let mut wrong = Vec::new();
         for variant in table.variant.iter().filter(|variant| self.selects(variant)) {

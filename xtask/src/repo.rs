@@ -61,6 +61,11 @@ pub(crate) fn squall(sh: &Shell) -> Result<PathBuf> {
     Ok(target_dir().join("release/squall"))
 }
 
+/// Returns the absolute path of the `given` binary, or builds `squall` if there is none.
+pub(crate) fn squall_or_build(sh: &Shell, given: Option<&Path>) -> Result<PathBuf> {
+    given.map_or_else(|| squall(sh), |path| Ok(path.canonicalize()?))
+}
+
 /// Builds the Go adapters in `target/go`, where their saved cases expect them.
 pub(crate) fn build_go_adapters(sh: &Shell) -> Result<()> {
     require(sh, "go")?;

@@ -22,10 +22,7 @@ pub(crate) struct Reports {
 impl Reports {
     pub(crate) fn run(&self, sh: &Shell) -> Result<()> {
         repo::require(sh, "npm")?;
-        let squall = match &self.squall {
-            Some(path) => path.canonicalize()?,
-            None => repo::squall(sh)?,
-        };
+        let squall = repo::squall_or_build(sh, self.squall.as_deref())?;
         cmd!(sh, "npm ci --silent --prefix {TESTS}").run()?;
 
         let test = || cmd!(sh, "node {TESTS}/main.js").env("SQUALL", &squall);

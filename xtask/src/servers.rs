@@ -185,10 +185,6 @@ fn run_cases(sh: &Shell, squall: &Path, name: &str) -> Result<()> {
 /// Puts the programs that a description names into `prefix/bin`.
 fn install(sh: &Shell, name: &str, prefix: &Path) -> Result<()> {
     let bin = sh.create_dir(prefix.join("bin"))?;
-    let require_path = |path, package: &str| {
-        ensure!(sh.path_exists(path), Unavailable(format!("Debian's {package}")));
-        Ok(())
-    };
     match name {
         "consul" | "nomad" | "vault" => drop(repo::require(sh, name)?),
         "consul-tables" => drop(repo::require(sh, "consul")?),
@@ -238,7 +234,8 @@ fn install(sh: &Shell, name: &str, prefix: &Path) -> Result<()> {
             cmd!(sh, "java {open} -cp target:target/* Bugs {bugs}").run()?;
         }
         _ => {
-            require_path("/usr/include/rocksdb", "librocksdb-dev")?;
+            let has_headers = sh.path_exists("/usr/include/rocksdb");
+            ensure!(has_headers, Unavailable("Debian's librocksdb-dev".to_owned()));
             let install = cmd!(sh, "cargo install --debug --path rust --root {prefix}");
             install.env("ROCKSDB_LIB_DIR", "/usr/lib/x86_64-linux-gnu").run()?;
         }
