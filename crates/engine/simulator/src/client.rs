@@ -164,12 +164,8 @@ impl Client {
         rng: &KeyedRng,
     ) -> Self {
         // Pick this client's steps from the script, which all clients share.
-        let mut script = VecDeque::new();
-        for (index, step) in workload.script.iter().enumerate() {
-            if step.client == id {
-                script.push_back((index, step.clone()));
-            }
-        }
+        let steps = workload.script.iter().enumerate().filter(|(_, step)| step.client == id);
+        let script = steps.map(|(index, step)| (index, step.clone())).collect();
 
         Client {
             id,

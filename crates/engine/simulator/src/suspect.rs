@@ -1,6 +1,6 @@
 //! What a simulation tells [`examine`](crate::examine()) about its outages and its probe.
 
-use squall_checker::liveness::{LivenessNote, Outage};
+use squall_checker::liveness::LivenessNote;
 use squall_system::Nanos;
 use squall_trace::AppliedExemption;
 
@@ -30,16 +30,6 @@ pub(crate) enum SuspectKind {
     /// The fault phase should have ended with a probe, but the scenario has assertions, which
     /// presuppose that the faults end as written.
     SkippedProbe,
-}
-
-impl Suspect {
-    /// Returns the outage as it was measured when it became suspicious, if there was one.
-    pub(crate) fn outage(&self) -> Option<Outage> {
-        match self.note {
-            Some(LivenessNote::SlowRecovery { outage, .. }) => Some(outage),
-            _ => None,
-        }
-    }
 }
 
 /// The course of a simulation's experiment: the probe that has ended its fault phase, or the look at a

@@ -184,15 +184,16 @@ impl WorkloadGenerator {
             seen: None,
             is_written: false,
         });
-        used.is_written |= kind != OpKind::Get && self.client > workload.readers;
+        let is_read = kind == OpKind::Get || self.client <= workload.readers;
+        used.is_written |= !is_read;
         let name = used.name.clone();
         let seen = used.seen.clone();
 
-        if self.client <= workload.readers {
+        if is_read {
             return read_op(model_of(workload), name);
         }
         if let Some(model) = model_of(workload) {
-            return self.call(model, name, kind == OpKind::Get, number);
+            return self.call(model, name, number);
         }
         self.op(kind, name, seen, number)
     }
@@ -214,7 +215,7 @@ impl WorkloadGenerator {
         self.is_small = false;
         let key = final_write_key(workload, owner);
         if let Some(model) = final_write_model(workload) {
-            return Some(self.call(model, key, false, number));
+            return Some(self.call(model, key, number));
         }
 
         let kinds = OpKind::ALL
@@ -236,19 +237,15 @@ impl WorkloadGenerator {
         let key = write.key().clone();
         let expect = write.expected_value().flatten().cloned();
         match called_model(write) {
-            Some(model) => self.call(model, key, false, number),
+            Some(model) => self.call(model, key, number),
             None if large_size.is_some() => write.kind().to_op(key, expect, self.value(number)),
             None => self.op(write.kind(), key, expect, number),
         }
     }
 
-    /// Generates an operation on an object of the given model, such as a queue. The operation is a
-    /// read if `reads` is true, and a randomly chosen call otherwise.
-    fn call(&mut self, model: &'static dyn Model, key: Key, reads: bool, number: u64) -> Op {
-        let call = match reads {
-            true => READ_CALL.name.to_owned(),
-            false => model.generate(&mut self.stream, self.client, number),
-        };
+    /// Generates a randomly chosen call on an object of the given model, such as a queue.
+    fn call(&mut self, model: &'static dyn Model, key: Key, number: u64) -> Op {
+        let call = model.generate(&mut self.stream, self.client, number);
         Op::from_model_call(key, model, &call)
     }
 

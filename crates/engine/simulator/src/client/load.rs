@@ -43,11 +43,6 @@ impl LoadOverride {
             _ => self.to.is_some(),
         }
     }
-
-    /// Returns the earliest time at which the next operation may start.
-    pub(crate) fn earliest_start(&self) -> Nanos {
-        if self.pace == PacingOverride::Paused { self.until } else { 0 }
-    }
 }
 
 impl Client {
@@ -75,9 +70,9 @@ impl Client {
 
         // A `load` fault that pauses the client postpones the operation until the fault ends.
         match self.load_override {
-            Some(load) if load.earliest_start() > at => {
+            Some(load) if load.pace == PacingOverride::Paused && load.until > at => {
                 world.misses_mut().confirm(load.fault);
-                load.earliest_start()
+                load.until
             }
             _ => at,
         }

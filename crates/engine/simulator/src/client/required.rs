@@ -113,25 +113,13 @@ impl Client {
         }
     }
 
-    /// Remembers a failed required operation. It inherits the replies to the previous failure, if
-    /// that had the same kind and key.
-    fn fail_required(&mut self, mut failure: Failure) {
-        if let Some(earlier) = self.last_failure.take()
-            && earlier.op.kind() == failure.op.kind()
-            && earlier.op.key() == failure.op.key()
-        {
-            failure.replies = earlier.replies.into_iter().chain(failure.replies).collect();
-        }
-        self.last_failure = Some(failure);
-    }
-
     /// Records that the required operation `id` has ended with an `outcome` that doesn't fulfill it.
     pub(super) fn reject_outcome(
         &mut self,
         world: &World<'_>,
         id: OpId,
         op: Op,
-        replies: Replies,
+        mut replies: Replies,
         outcome: &Outcome,
     ) {
         let contradiction = describe_contradiction(world, &op, outcome);
@@ -140,18 +128,19 @@ impl Client {
             self.choose_next_node(world, 0);
         }
 
+        // The failure inherits the replies to the previous one, if that had the same kind and key.
+        if let Some(earlier) = self.last_failure.take()
+            && earlier.op.kind() == op.kind()
+            && earlier.op.key() == op.key()
+        {
+            replies = earlier.replies.into_iter().chain(replies).collect();
+        }
+
         let has_long_key = has_long_key(&world.scenario().workload, &op);
         let large_size = large_size(&world.scenario().workload, &op);
         let is_stale = matches!(outcome, Outcome::Ok { .. });
-        self.fail_required(Failure {
-            id,
-            op,
-            has_long_key,
-            large_size,
-            replies,
-            contradiction,
-            is_stale,
-        });
+        self.last_failure =
+            Some(Failure { id, op, has_long_key, large_size, replies, contradiction, is_stale });
     }
 
     /// Removes the requirement that `op` has met, which counts as progress.

@@ -259,11 +259,7 @@ impl Injector<'_, '_> {
     fn end_admin(&mut self, index: usize, error: Option<&'static str>, cause: u64) {
         let op = &mut self.nemesis.admin.operations[index];
         op.done = true;
-        let origin = op.origin;
-        let promotes = op.promotes;
-        let deadline = op.deadline;
-        let repeated = op.attempt > 1;
-        let last_refusal = op.last_refusal;
+        let AdminOp { origin, promotes, deadline, attempt, last_refusal, .. } = *op;
         let next = std::mem::take(&mut op.next);
 
         let id = OpId { client: 0, number: index as u64 + 1 };
@@ -283,7 +279,7 @@ impl Injector<'_, '_> {
 
         // A retry may be invalid because an earlier attempt has already made the change. A cluster
         // may also have removed a lost node by itself.
-        let may_be_redundant = repeated || matches!(origin, Origin::Replacement(_));
+        let may_be_redundant = attempt > 1 || matches!(origin, Origin::Replacement(_));
         let may_be_done =
             error.is_none() || may_be_redundant && error == Some(Refusal::InvalidChange.name());
         if may_be_done && !next.is_empty() {

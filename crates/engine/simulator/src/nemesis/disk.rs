@@ -33,21 +33,16 @@ use crate::recorder::missed::MissReason;
 impl Inject for Disk {
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let Disk { target, fault } = self;
-        let targets = injector.targets(*target, &mut injection.stream);
+        let stream = &mut injection.stream;
+        let targets = injector.targets(*target, stream);
         let targets = targets.union(injector.offline_target(*target, fault.kind));
 
         // A removed node is not a member, so it doesn't count toward `allow.unavailable`.
         let removed = injector.cluster.ids(|node| node.lifecycle == NodeLifecycle::Removed);
-        let allowed =
-            injector.within_unavailable_limit(targets.difference(removed), &mut injection.stream);
+        let allowed = injector.within_unavailable_limit(targets.difference(removed), stream);
         let allowed = allowed.union(targets.intersection(removed));
 
-        let victims = injector.within_data_loss_limit(
-            allowed,
-            *target,
-            fault.data_loss(),
-            &mut injection.stream,
-        );
+        let victims = injector.within_data_loss_limit(allowed, *target, fault.data_loss(), stream);
         if victims.is_empty() {
             return Err(if targets.is_empty() {
                 injector.miss_reason(*target)
@@ -104,8 +99,7 @@ impl Injector<'_, '_> {
     /// must be down or removed from the cluster.
     fn offline_target(&self, target: FaultTarget, kind: DiskFaultKind) -> NodeSet {
         let FaultTarget::Node(named) = target else { return NodeSet::EMPTY };
-        let is_down =
-            matches!(self.cluster[named].lifecycle, NodeLifecycle::Down | NodeLifecycle::Removed);
+        let is_down = self.cluster[named].is_offline();
         if is_down && !kind.has_duration() { [named].into_iter().collect() } else { NodeSet::EMPTY }
     }
 

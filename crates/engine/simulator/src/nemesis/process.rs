@@ -57,9 +57,7 @@ impl Inject for Crash {
 
 impl Inject for Destroy {
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
-        let stopped = injector
-            .cluster
-            .ids(|node| matches!(node.lifecycle, NodeLifecycle::Down | NodeLifecycle::Removed));
+        let stopped = injector.cluster.ids(SimNode::is_offline);
         let victims = match self.target {
             FaultTarget::Node(id) if stopped.contains(id) => [id].into_iter().collect(),
             target => injector.victims(target, None, &mut injection.stream)?,
@@ -143,14 +141,9 @@ impl Inject for CrashLoop {
         injector.fault_started(fault, FaultDetail::for_nodes("", victims));
 
         let until = injector.world.now() + injection.duration;
+        let state = CrashLoopState { how, fault, up, until, iteration: 0 };
         for id in victims.iter() {
-            injector.cluster[id].crashes.begin_loop(CrashLoopState {
-                how,
-                fault,
-                up,
-                until,
-                iteration: 0,
-            });
+            injector.cluster[id].crashes.begin_loop(state);
             let downtime = injection.stream.uniform_between(up.0, up.1);
             injector.cluster[id].take_down(injector.world, how, fault, downtime, Event::NO_CAUSE);
         }

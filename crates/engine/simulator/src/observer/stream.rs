@@ -181,25 +181,18 @@ impl EventStream {
         };
         if ["assertion", "error", "log"].iter().any(|kind| line.get(kind).is_some()) {
             match Remark::deserialize(line).map_err(|error| Malformed(error.to_string()))? {
-                Remark::Assertion { name, message } => {
-                    self.host.report_failure(&name, &message);
-                    return Ok(());
-                }
+                Remark::Assertion { name, message } => self.host.report_failure(&name, &message),
                 Remark::Error { message } => {
                     return Err(Malformed(message.replace(char::is_control, " ")));
                 }
                 Remark::Log { message } => {
                     let node = self.source.node;
                     let text = message.replace(char::is_control, " ").into();
-                    self.host.report(EventKind::Log {
-                        node,
-                        program: "".into(),
-                        text,
-                        unusual: false,
-                    });
-                    return Ok(());
+                    let log = EventKind::Log { node, program: "".into(), text, unusual: false };
+                    self.host.report(log);
                 }
             }
+            return Ok(());
         }
 
         if let Some(Value::Object(fields)) = line.pointer_mut("/raft/recovered") {
