@@ -186,13 +186,8 @@ impl Client {
             Outcome::Ok { .. } => false,
         };
         let is_stale = matches!(outcome, Outcome::Ok { path: ReadPath::Stale, .. });
-        self.replica_results.push(ReplicaResult {
-            request,
-            id,
-            is_served,
-            is_redirected,
-            is_stale,
-        });
+        let result = ReplicaResult { request, id, is_served, is_redirected, is_stale };
+        self.replica_results.push(result);
     }
 
     /// Returns a violation if the client has an operation in flight, or has yet to complete a

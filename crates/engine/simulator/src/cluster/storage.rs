@@ -115,9 +115,8 @@ impl Storage {
         // Only a node with threads can act while one of its syncs is in flight.
         let mut start = None;
         if effect.is_sync() && world.effective_plan.contract.crash_model != CrashModel::Minimal {
-            start = Some(
-                world.record(cause, EventKind::SyncStart { node, path: effect.path().clone() }),
-            );
+            let event = EventKind::SyncStart { node, path: effect.path().clone() };
+            start = Some(world.record(cause, event));
         }
 
         Latency { duration: sampled + stalled, blocks: stalled > 0 || effect.is_sync(), start }

@@ -563,12 +563,8 @@ fn joiners(admin: &AdminRequest) -> NodeSet {
 impl Inject for Reconfigure {
     fn begin(&self, injector: &mut Injector<'_, '_>, injection: &mut Injection) -> StartResult {
         let changes = self.changes.clone();
-        let transition = self.transition;
-        injector.request_changes(
-            injection,
-            vec![AdminRequest::Reconfigure { changes, transition }],
-            "",
-        );
+        let request = AdminRequest::Reconfigure { changes, transition: self.transition };
+        injector.request_changes(injection, vec![request], "");
         Ok(())
     }
 }

@@ -144,11 +144,8 @@ impl Simulator<'_> {
             }
             MemberComparison::Undecided => {
                 let reason = "a late attempt may have undone a later change";
-                self.world.conclusions.skip(
-                    COMPARE_MEMBERS,
-                    Some(CheckId::MemberAgreement),
-                    reason,
-                );
+                let check = Some(CheckId::MemberAgreement);
+                self.world.conclusions.skip(COMPARE_MEMBERS, check, reason);
             }
             MemberComparison::Exempt(_)
             | MemberComparison::Equal

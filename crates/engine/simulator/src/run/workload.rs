@@ -162,10 +162,8 @@ impl Driver {
         let Some(running) = &mut self.running else { return };
         for Packet { from, to, body } in running.take_packets() {
             let Some(message) = cluster.to_message(body) else {
-                return reject(
-                    world,
-                    "it opened a connection, but only a tokio application has ports",
-                );
+                let reason = "it opened a connection, but only a tokio application has ports";
+                return reject(world, reason);
             };
             if to > world.nodes() {
                 return reject(world, &describe_missing_node("connected to", to));
@@ -233,10 +231,8 @@ fn is_built_in_key(world: &World<'_>, key: &Key) -> bool {
 /// Fails the run with the workload's `message`.
 fn fail(world: &mut World<'_>, cause: u64, message: String) {
     let name = ASSERTION.into();
-    world.record(
-        cause,
-        EventKind::AssertionFailed { node: WORKLOAD, name, message: message.into() },
-    );
+    let event = EventKind::AssertionFailed { node: WORKLOAD, name, message: message.into() };
+    world.record(cause, event);
 }
 
 /// Aborts the run with a setup error. If that were a violation, shrinking could cause it by removing a node.
@@ -261,10 +257,8 @@ impl Simulator<'_> {
     /// one. A workload's call has been cut short by now, and returns long before any deadline.
     pub(super) fn unfinished_operation(&self) -> Option<Violation> {
         let callers = self.workload.iter().flat_map(|driver| &driver.callers);
-        self.clients
-            .iter()
-            .chain(callers.map(Caller::client))
-            .find_map(Client::unfinished_operation)
+        let mut clients = self.clients.iter().chain(callers.map(Caller::client));
+        clients.find_map(Client::unfinished_operation)
     }
 
     /// Lets the workload call the recovered cluster, and waits until it has returned.

@@ -141,20 +141,15 @@ fn inside_call(fault: &ScriptedFault, strike: &Event, before: &[Event]) -> Vec<S
                 let trigger = Trigger::Call(method.to_string());
                 let when = TriggerCondition { trigger, nth: 1, after: 0, times: 1, cooldown: 0 };
                 let at = event.at - event.at % MILLISECOND;
-                return Vec::from(
-                    [EffectStage::Before, EffectStage::Inside, EffectStage::After].map(|stage| {
-                        let class = EffectClass::Sync;
-                        let point = CrashPoint::Effect { n: syncs + 1, class, stage };
-                        let aimed =
-                            Fault::Crash(Crash { target: FaultTarget::Subject, point, ..*crash });
-                        ScriptedFault {
-                            at,
-                            when: Some(when.clone()),
-                            fault: aimed,
-                            ..fault.clone()
-                        }
-                    }),
-                );
+                let crash_at = |stage| {
+                    let class = EffectClass::Sync;
+                    let point = CrashPoint::Effect { n: syncs + 1, class, stage };
+                    let aimed =
+                        Fault::Crash(Crash { target: FaultTarget::Subject, point, ..*crash });
+                    ScriptedFault { at, when: Some(when.clone()), fault: aimed, ..fault.clone() }
+                };
+                let stages = [EffectStage::Before, EffectStage::Inside, EffectStage::After];
+                return Vec::from(stages.map(crash_at));
             }
             _ => {}
         }

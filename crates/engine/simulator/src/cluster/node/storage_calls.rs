@@ -111,10 +111,8 @@ impl SimNode {
                 self.open_call(world, method);
             } else if let Some(call) = self.close_call(method) {
                 let succeeded = stage == CallStage::Succeeds;
-                world.record(
-                    call.seq,
-                    EventKind::StorageReturn { node, method: method.into(), succeeded },
-                );
+                let event = EventKind::StorageReturn { node, method: method.into(), succeeded };
+                world.record(call.seq, event);
             }
         }
     }
