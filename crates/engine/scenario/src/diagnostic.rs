@@ -153,7 +153,7 @@ pub const DIAGNOSTIC_CODES: &[(&str, &str)] = &[
     (
         "S041",
         "The case format version is not supported.\n`squall-case` gives the version of the \
-             file format, not of Squall. The current version is \"1.2\".",
+             file format, not of Squall. A case from a newer release needs that release.",
     ),
     (
         "S042",

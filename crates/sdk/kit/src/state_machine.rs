@@ -106,7 +106,7 @@ impl Iterator for SnapshotRecords {
         let is_counted = record.is_some() == (self.remaining > 0);
         assert!(
             is_counted,
-            "the snapshot's record count does not match the count passed to `Records::new`"
+            "the snapshot's record count does not match the count passed to `SnapshotRecords::new`"
         );
         self.remaining = self.remaining.saturating_sub(1);
         record

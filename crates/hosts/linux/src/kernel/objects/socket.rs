@@ -161,7 +161,6 @@ impl Socket {
         }
     }
 
-    /// Returns the number of bytes that the next read would return.
     pub(crate) fn unsent_bytes(&self, net: &Network) -> CallResult<usize> {
         match &self.family {
             Family::Inet(socket) => Ok(socket.unsent_bytes(net)?),
@@ -170,6 +169,7 @@ impl Socket {
         }
     }
 
+    /// Returns the number of bytes that the next read would return.
     pub(crate) fn unread_bytes(&self, net: &Network) -> usize {
         match &self.family {
             Family::Inet(socket) => socket.unread_bytes(net),
