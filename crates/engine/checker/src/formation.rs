@@ -62,7 +62,7 @@ impl Episode {
 
 impl Default for Formation {
     fn default() -> Self {
-        let all = NodeSet::first_n(NodeSet::MAX);
+        let all = NodeSet::ALL;
         Formation { is_formed: true, ready: all, ever_ready: all, ..Formation::pending() }
     }
 }

@@ -85,8 +85,7 @@ fn bootstrap_instead_of_join(boot: BootContext) -> BootContext {
 /// Halts the node as soon as it learns of its removal, and drops the messages that it was about to
 /// send.
 fn halt_on_removal(node: &RaftNode, effects: &mut Vec<NodeEffect>) {
-    let status = node.raft_status();
-    let members = status.voters.union(status.outgoing).union(status.learners);
+    let members = node.raft_status().members();
     if !members.is_empty() && !members.contains(node.id()) {
         effects.retain(|effect| !matches!(effect, NodeEffect::Send { .. } | NodeEffect::Halt(_)));
         let detail = "removed from the cluster".to_owned();

@@ -29,6 +29,9 @@ impl NodeSet {
     /// The empty set.
     pub const EMPTY: NodeSet = NodeSet(0);
 
+    /// The set of all valid node IDs, from 1 to [`NodeSet::MAX`].
+    pub const ALL: NodeSet = NodeSet(u64::MAX << 1);
+
     /// Returns the set of nodes `1..=count`.
     ///
     /// # Panics

@@ -68,6 +68,14 @@ pub struct RaftStatus {
     pub learners: NodeSet,
 }
 
+impl RaftStatus {
+    /// Returns every node in the configuration: the voters, the outgoing voters and the learners.
+    #[must_use]
+    pub fn members(&self) -> NodeSet {
+        self.voters.union(self.outgoing).union(self.learners)
+    }
+}
+
 impl From<RaftStatus> for NodeStatus {
     #[inline]
     fn from(status: RaftStatus) -> Self {

@@ -85,8 +85,7 @@ impl Checker {
 
     /// Returns the IDs under which no node has ever started.
     fn unstarted_nodes(&self) -> NodeSet {
-        let all = NodeSet::first_n(NodeSet::MAX).iter();
-        all.filter(|node| self.replicas[*node].since.durable.is_none()).collect()
+        NodeSet::ALL.iter().filter(|node| self.replicas[*node].since.durable.is_none()).collect()
     }
 
     /// Follows the formation of the cluster, the processes that the operator starts, and the events

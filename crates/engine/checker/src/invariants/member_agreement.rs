@@ -175,7 +175,7 @@ pub(crate) fn compare_with_requests(
             roster.confirmed_part(node).is_some_and(|part| !matches(part))
                 && roster.possible_parts(node).into_iter().any(matches)
         };
-        return match NodeSet::first_n(NodeSet::MAX).iter().any(is_undone) {
+        return match NodeSet::ALL.iter().any(is_undone) {
             true => MemberComparison::Undecided,
             false => MemberComparison::Equal,
         };
@@ -196,7 +196,7 @@ fn unexpected_nodes(statement: Statement, roster: &Roster, replicas: &PerNode<Re
     let mut placeholders = NodeSet::EMPTY;
     let mut nameless = NodeSet::EMPTY;
 
-    for node in NodeSet::first_n(NodeSet::MAX).iter() {
+    for node in NodeSet::ALL.iter() {
         let possible = roster.possible_parts(node);
         let may_be_member = possible.iter().any(|part| *part != Part::Absent);
         let part = Part::of(node, &statement.configuration);

@@ -107,7 +107,7 @@ pub(super) struct Evidence {
 impl Evidence {
     /// Creates the evidence for a library's nodes, of which the `members` belong to the cluster at once.
     pub(super) fn new(members: NodeSet) -> Self {
-        let joining = NodeSet::first_n(NodeSet::MAX).difference(members);
+        let joining = NodeSet::ALL.difference(members);
         Evidence { joining, ..Evidence::default() }
     }
 

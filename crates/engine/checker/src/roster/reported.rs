@@ -142,7 +142,7 @@ impl ReportedMembers {
     /// Replaces the `current` configuration with forced `voters`, all of which hold the committed log up to
     /// the index `kept`.
     pub(super) fn force(&mut self, current: Configuration, voters: NodeSet, kept: u64) {
-        self.list(NodeSet::first_n(NodeSet::MAX));
+        self.list(NodeSet::ALL);
 
         // The reports stay valid if the surviving log already ends with these members.
         let index = current.index;

@@ -339,7 +339,6 @@ impl RequestedMembers {
     /// Records that the event `seq` has forced a configuration, which overrides the requests that have
     /// ended.
     pub(super) fn force(&mut self, seq: u64, configuration: Configuration) {
-        let all = NodeSet::first_n(NodeSet::MAX);
         self.base = configuration;
         self.forced_at = Some(seq);
         self.requests.retain(|request| request.ended_at.is_none());
@@ -352,11 +351,11 @@ impl RequestedMembers {
         }
 
         self.settled = configuration;
-        for node in all.iter() {
+        for node in NodeSet::ALL.iter() {
             self.settled_at[node] = seq;
             self.settling_began_at[node] = seq;
         }
-        self.removed = all.difference(configuration.voters);
+        self.removed = NodeSet::ALL.difference(configuration.voters);
         self.update_doubts();
     }
 
@@ -478,7 +477,7 @@ impl RequestedMembers {
             ((self.doubts.nodes.contains(node) || is_put_off) && !is_second_learner)
                 .then_some(change)
         };
-        NodeSet::first_n(NodeSet::MAX).iter().filter_map(unfinished).collect()
+        NodeSet::ALL.iter().filter_map(unfinished).collect()
     }
 
     /// Returns the requests that may have an effect on `node`, each with the part for which it asks.

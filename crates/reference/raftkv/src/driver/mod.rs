@@ -545,8 +545,7 @@ impl Driver {
     }
 
     fn members(&self) -> NodeSet {
-        let view = self.node.raft_status();
-        view.voters.union(view.outgoing).union(view.learners)
+        self.node.raft_status().members()
     }
 
     /// Transfers leadership to a connected voter before stopping, so that the cluster does not have

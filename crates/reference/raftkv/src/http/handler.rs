@@ -259,12 +259,12 @@ async fn is_former_member(shared: &SharedState, id: NodeId) -> Result<bool, Http
     // A record alone proves nothing, because it precedes an addition that may have failed.
     let has_left = record.is_some_and(|record| record.leaving);
     let has_run = shared.address_book(|book| book.disk_id(id)).is_some();
-    Ok((has_left || has_run) && !all_members(&shared.raft_status()).contains(id))
+    Ok((has_left || has_run) && !shared.raft_status().members().contains(id))
 }
 
 /// Returns the lowest ID that no member has ever had.
 async fn free_id(shared: &SharedState) -> Result<Option<NodeId>, HttpError> {
-    let others = NodeSet::first_n(NodeSet::MAX).difference(all_members(&shared.raft_status()));
+    let others = NodeSet::ALL.difference(shared.raft_status().members());
     for id in others.iter() {
         if !is_former_member(shared, id).await? {
             return Ok(Some(id));
@@ -287,17 +287,13 @@ fn used_id_error(id: NodeId, free: Option<NodeId>) -> HttpError {
     HttpError::new(StatusCode::CONFLICT, reason)
 }
 
-fn all_members(view: &RaftStatus) -> NodeSet {
-    view.voters.union(view.outgoing).union(view.learners)
-}
-
 /// Rejects adding node `id` at `url` if either already belongs to a member, unless both do.
 ///
 /// # Errors
 ///
 /// Returns 409, with the member and its address.
 fn check_address(shared: &SharedState, id: NodeId, url: &Url) -> Result<(), HttpError> {
-    for member in all_members(&shared.raft_status()).iter() {
+    for member in shared.raft_status().members().iter() {
         let Some(known) = shared.address_book(|book| book.url(member).cloned()) else { continue };
         let advice = if member == id && known != *url {
             "give a new node an unused id"
@@ -353,7 +349,7 @@ fn member_records(shared: &SharedState, id: NodeId, url: Option<Url>) -> Vec<Op>
     // The new member's flags may name nobody else, and it must be able to reach a founder that has
     // missed its addition. So store every address that the store doesn't have yet.
     let mut writes = Vec::new();
-    for member in all_members(&shared.raft_status()).iter() {
+    for member in shared.raft_status().members().iter() {
         let Some(url) = known_url(member) else { continue };
         let value = MemberRecord { url, leaving: false }.encode();
         writes.push(Op::Cas { key: member_key(member), expect: None, value });
@@ -444,7 +440,7 @@ pub(super) fn health(shared: &SharedState) -> Result<HttpResponse, HttpError> {
 }
 
 fn member_list(shared: &SharedState, view: &RaftStatus) -> Vec<Value> {
-    all_members(view).iter().map(|id| member(shared, view, id)).collect()
+    view.members().iter().map(|id| member(shared, view, id)).collect()
 }
 
 fn member(shared: &SharedState, view: &RaftStatus, id: NodeId) -> Value {

@@ -42,11 +42,6 @@ pub(super) fn node_set(nodes: impl IntoIterator<Item = NodeId>) -> NodeSet {
     nodes.into_iter().filter(|node| (1..=NodeSet::MAX).contains(node)).collect()
 }
 
-/// Returns the set of all valid node IDs.
-pub(super) fn all_nodes() -> NodeSet {
-    NodeSet::first_n(NodeSet::MAX)
-}
-
 /// The events of a run, in order.
 #[derive(Clone, Copy)]
 pub(super) struct Trace<'a>(pub(super) &'a [Event]);

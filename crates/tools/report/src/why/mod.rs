@@ -50,7 +50,7 @@ pub(crate) use explanation::shorten_log_line;
 pub use explanation::{Explanation, ExplanationSection};
 pub use fact::{Claim, DisplayTime, Fact, Methods};
 use history::Subject;
-use index::{Trace, actor_of, all_nodes, is_process_event, node_of, node_set, raft};
+use index::{Trace, actor_of, is_process_event, node_of, node_set, raft};
 use stall::Stall;
 pub use target::{ExplainTarget, ParseTargetError};
 use timeline::Timeline;
@@ -269,7 +269,7 @@ impl<'a> Builder<'a> {
             // A comparison of replicas cites no node. Even the majority may be wrong, because a
             // snapshot passes a wrong state on.
             let actors = node_set(cited.iter().copied().filter_map(actor_of));
-            let actors = if actors.is_empty() { all_nodes() } else { actors };
+            let actors = if actors.is_empty() { NodeSet::ALL } else { actors };
             clues.extend(self.find_causes(violation, cited, ops, actors, last));
             clues.sort_by_key(|fact| !fact.is_cause());
             clues.truncate(MAX_CLUES);

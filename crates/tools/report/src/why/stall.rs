@@ -22,7 +22,7 @@ use squall_trace::{Event, EventKind, ReplyKind, Violation, text};
 
 use super::fact::{Claim, DisplayTime, Fact};
 use super::history::Subject;
-use super::index::{Trace, all_nodes, node_of, node_set, raft, sent};
+use super::index::{Trace, node_of, node_set, raft, sent};
 use super::timeline::{Timeline, first_of, group, is_fault_of, last_of};
 use crate::state::StateTable;
 
@@ -207,7 +207,7 @@ impl<'a> Stall<'a> {
     fn involved(&self) -> NodeSet {
         match (self.stuck, self.leader) {
             (Some(stuck), Some(leader)) if stuck != leader => node_set([stuck, leader]),
-            _ => all_nodes(),
+            _ => NodeSet::ALL,
         }
     }
 
