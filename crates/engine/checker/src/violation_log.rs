@@ -192,7 +192,7 @@ impl ViolationLog {
         for violation in &mut self.found.kept[self.annotated..] {
             violation.at = event.at;
             if violation.core.contains(&event.seq) {
-                violation.happened.get_or_insert(Moment { seq: event.seq, at: event.at });
+                violation.happened.get_or_insert(event.moment());
             }
             violation.indexes.extend(event.kind.subject().index.filter(|index| *index > 0));
         }

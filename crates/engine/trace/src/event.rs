@@ -29,7 +29,7 @@ use crate::fault::{FaultDetail, FaultKind};
 use crate::health::Assessment;
 use crate::kinds::events;
 use crate::subject::{EventSubject, FaultId, MessageId};
-use crate::violation::Violation;
+use crate::violation::{Moment, Violation};
 
 /// A single occurrence in a run, such as a message being sent or a node crashing, along with its
 /// time and cause.
@@ -48,6 +48,12 @@ pub struct Event {
 impl Event {
     /// The value of `cause` for an event that was not caused by another event.
     pub const NO_CAUSE: u64 = u64::MAX;
+
+    /// Returns the event's place in the run.
+    #[must_use]
+    pub fn moment(&self) -> Moment {
+        Moment { seq: self.seq, at: self.at }
+    }
 }
 
 impl From<AppliedExemption> for EventKind {

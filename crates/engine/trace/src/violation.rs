@@ -155,7 +155,7 @@ impl fmt::Display for Subject {
 }
 
 /// The place of an event in a run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Moment {
     /// The event's sequence number.
     pub seq: u64,

@@ -81,7 +81,7 @@ impl SnapshotTransfers {
         if starts.last().is_some_and(|last| event.at.saturating_sub(last.at) > max_interval) {
             starts.clear();
         }
-        starts.push(Moment { at: event.at, seq: event.seq });
+        starts.push(event.moment());
 
         if starts.len() == MAX_STARTS {
             let elapsed = format_duration(event.at.saturating_sub(starts[0].at));

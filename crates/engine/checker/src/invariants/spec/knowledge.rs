@@ -17,7 +17,7 @@ use squall_system::MessageKind::{
     ReadIndex, ReadIndexResponse, Snapshot, TimeoutNow, TransferLeader, Vote, VoteResponse,
 };
 use squall_system::{MessageKind, MessageSummary, Nanos, NodeId, NodeSet, RaftTerm, Role};
-use squall_trace::{Event, FaultId, MessageId};
+use squall_trace::{FaultId, MessageId, Moment};
 
 use super::Settings;
 use crate::configuration::Configuration;
@@ -27,19 +27,6 @@ use crate::replica::Replica;
 /// The maximum number of unconfirmed ReadIndex requests that are tracked for each follower. Older
 /// requests are assumed to have been confirmed.
 const READ_REQUESTS_MAX: usize = 64;
-
-/// The sequence number and virtual time of an event.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct Moment {
-    pub(super) seq: u64,
-    pub(super) at: Nanos,
-}
-
-impl Moment {
-    pub(super) fn of(event: &Event) -> Moment {
-        Moment { seq: event.seq, at: event.at }
-    }
-}
 
 /// A log index paired with a term, ordered by term and then by index (Raft §5.4.1).
 ///
@@ -355,7 +342,7 @@ pub(super) struct TurnsWithoutDiskIo {
 pub(super) struct OpenRequest {
     pub(super) kind: MessageKind,
     pub(super) term: u64,
-    pub(super) delivered: squall_trace::Moment,
+    pub(super) delivered: Moment,
 }
 
 /// Returns the index into [`Peer::open_requests`] for a request or response of the given kind. Vote
@@ -572,8 +559,7 @@ impl Knowledge {
         self.notify_election_timer(now, message, state);
         if !message.is_opaque && self.must_respond(id, message, state, settings) {
             let open = &mut self.peer(from).open_requests[request_slot(kind)];
-            let delivered = squall_trace::Moment { seq: now.seq, at: now.at };
-            open.get_or_insert(OpenRequest { kind, term, delivered });
+            open.get_or_insert(OpenRequest { kind, term, delivered: now });
         }
 
         let round = self.leadership.rounds;
