@@ -38,8 +38,7 @@ impl Files for SharedDisk {
     }
 
     fn list(&self, dir: &str) -> Result<Vec<FilePath>, DiskError> {
-        let result = self.borrow().list(dir);
-        self.borrow_mut().record_if_error(result)
+        Ok(self.borrow().list(dir))
     }
 
     fn read_at(

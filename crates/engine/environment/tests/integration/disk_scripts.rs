@@ -42,7 +42,7 @@ impl Script {
     fn show(&mut self) -> Result<String, DiskError> {
         let mut text = String::new();
         for dir in ["", "d"] {
-            for path in self.disk.list(dir)? {
+            for path in self.disk.list(dir) {
                 let content = match self.disk.read(&path) {
                     Ok(content) => content.expect("a listed file exists"),
                     Err(error) => {

@@ -218,7 +218,7 @@ fn files_are_interchangeable_with_the_simulator() {
     for part in ["wal", "snap"] {
         let _ = fs::remove_dir_all(node.directory.join(part));
         fs::create_dir(node.directory.join(part)).unwrap();
-        let paths = disk.borrow().list(part).unwrap();
+        let paths = disk.borrow().list(part);
         for path in paths {
             let data = disk.borrow_mut().read(&path).unwrap().unwrap();
             fs::write(node.directory.join(&*path), data).unwrap();

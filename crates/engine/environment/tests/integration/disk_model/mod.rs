@@ -47,7 +47,7 @@ fn effect(op: &Op) -> Effect<()> {
 fn view(disk: &mut Disk) -> View {
     let mut view = View::new();
     for dir in ["", "d", "e"] {
-        for path in disk.list(dir).expect("listing never fails") {
+        for path in disk.list(dir) {
             // Reads can fail at random, so retry.
             let content = (0..100).find_map(|_| disk.read(&path).ok());
             let content =
