@@ -545,9 +545,10 @@ fn manifest_from_another_build_is_rejected() {
     let tmp = sweep_dir("build");
     assert_eq!(run(&tmp, "sweep manifest short.toml --seeds 0..2 --out manifest.json").code, 0);
     let text = fs::read_to_string(tmp.path("manifest.json")).expect("cannot read the manifest");
-    let other = squall_sweep::SweepManifest::from_json(&text)
-        .expect("cannot read the manifest")
-        .with_build("another one");
+    let mut other =
+        squall_sweep::SweepManifest::from_json(&text).expect("cannot read the manifest");
+    other.build = "another one".to_owned();
+    other.update_id();
     tmp.write("manifest.json", other.to_json());
     let result = run(&tmp, "sweep --manifest manifest.json --out out");
     assert_eq!(result.code, 2, "{result:?}");

@@ -212,7 +212,9 @@ fn manifest_cannot_rename_its_scenario() {
     let text = shell(&tmp, "squall sweep manifest steady --seeds 1").stdout;
     let mut manifest = squall_sweep::SweepManifest::from_json(&text).unwrap();
     manifest.scenarios[0].name = "../x".to_owned();
-    tmp.write("manifest.json", manifest.with_build("forged").to_json());
+    manifest.build = "forged".to_owned();
+    manifest.update_id();
+    tmp.write("manifest.json", manifest.to_json());
 
     let result = shell(&tmp, "squall sweep merge .");
     assert!(result.code == 2 && result.stderr.contains("listed as `../x`"), "{result:?}");

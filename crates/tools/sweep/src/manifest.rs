@@ -183,32 +183,14 @@ impl SweepManifest {
         };
 
         manifest.validate()?;
-        manifest.id = manifest.hash();
+        manifest.update_id();
         Ok(manifest)
     }
 
-    /// Sets the fault to inject into the workers, and recomputes the manifest's ID.
-    #[must_use]
-    pub fn with_worker_fault(mut self, worker_fault: Option<String>) -> Self {
-        self.worker_fault = worker_fault;
+    /// Recomputes the manifest's ID. Call this after changing any other field, because
+    /// [`from_json`](Self::from_json) rejects a manifest whose ID doesn't match its contents.
+    pub fn update_id(&mut self) {
         self.id = self.hash();
-        self
-    }
-
-    /// Sets the path of the list of known failures, and recomputes the manifest's ID.
-    #[must_use]
-    pub fn with_known_failures(mut self, path: Option<String>) -> Self {
-        self.known_failures = path;
-        self.id = self.hash();
-        self
-    }
-
-    /// Replaces the build ID, and recomputes the manifest's ID.
-    #[must_use]
-    pub fn with_build(mut self, build: &str) -> Self {
-        build.clone_into(&mut self.build);
-        self.id = self.hash();
-        self
     }
 
     /// Parses and validates a manifest.

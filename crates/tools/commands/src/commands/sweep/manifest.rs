@@ -104,10 +104,12 @@ pub(crate) fn manifest(
 
     let program = BinaryInfo { command: invocation::command_name(), version, build: build_id()? };
     let verify = what.verify.into();
-    let manifest = SweepManifest::new(&program, planned, &set, seeds, what.chunk, verify);
-    let manifest =
-        manifest.map_err(CommandError::bad_input)?.with_worker_fault(what.worker_fault.clone());
-    let manifest = manifest.with_known_failures(what.known_failures.path().map(str::to_owned));
+    let mut manifest = SweepManifest::new(&program, planned, &set, seeds, what.chunk, verify)
+        .map_err(CommandError::bad_input)?;
+    manifest.worker_fault = what.worker_fault.clone();
+    manifest.known_failures = what.known_failures.path().map(str::to_owned);
+    manifest.update_id();
+
     let description = describe(&manifest, &description);
     Ok((manifest, description))
 }
