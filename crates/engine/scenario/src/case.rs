@@ -224,10 +224,7 @@ impl Case {
         const MAX_CHARS: usize = 320;
 
         let line = Vec::from_iter(message.split_whitespace()).join(" ");
-        if line.chars().count() <= MAX_CHARS {
-            return line;
-        }
-        line.chars().take(MAX_CHARS - 2).chain("..".chars()).collect()
+        squall_trace::text::truncate(&line, MAX_CHARS)
     }
 
     /// Returns `true` if the case has a guard, or was saved to have one. A handwritten case has none,

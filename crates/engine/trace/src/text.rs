@@ -7,6 +7,7 @@ use std::fmt::{self, Write as _};
 
 use squall_history::{ClientName, OpId, Outcome};
 use squall_system::diagnostics::LogRecord;
+use squall_system::options::SECOND;
 use squall_system::{
     AdminRequest, ConfChange, ConfTransition, DiskError, EffectKind, MessageKind, MessageSummary,
     Nanos, NodeId, Op, Output, RaftEvent, RaftTerm, ReadPath, Role,
@@ -17,8 +18,6 @@ use crate::codec::action_name;
 use crate::event::{CrashKind, DiskContents, DropReason, Event, EventKind, Phase};
 use crate::fault::{FaultDetail, FaultKind, FaultParameter};
 use crate::subject::{FaultId, NO_FAULT, SourceName, WORKLOAD};
-
-const SECOND: Nanos = 1_000_000_000;
 
 /// The target of the log records in which a host summarizes the stacks of a stalled node.
 pub const STACKS_TARGET: &str = "squall::stacks";
@@ -733,6 +732,15 @@ pub fn format_overrides(overrides: &[(String, String)]) -> String {
         _ => format!(" --set {}", shell_quote(&format!("{key}={value}"))),
     });
     flags.collect()
+}
+
+/// Shortens `text` to `width` characters, ending in `..` if it was longer. `width` must be at least 2.
+#[must_use]
+pub fn truncate(text: &str, width: usize) -> String {
+    if text.chars().count() <= width {
+        return text.to_owned();
+    }
+    text.chars().take(width - 2).chain("..".chars()).collect()
 }
 
 /// Quotes an argument for a POSIX shell, if necessary.

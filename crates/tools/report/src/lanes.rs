@@ -187,7 +187,7 @@ impl Lanes {
         let mark = if is_evidence { '!' } else { ' ' };
         let row = format!("{:>9}{mark}{lanes} ", text::format_time(event.at));
         let room = ROW_WIDTH.saturating_sub(row.len()).max(MIN_TEXT_WIDTH);
-        let description = truncate(&description, room);
+        let description = text::truncate(&description, room);
         format!("{row}{description}\n")
     }
 
@@ -209,12 +209,4 @@ impl Lanes {
             (false, false) => '<',
         };
     }
-}
-
-/// Shortens `text` to `width` characters, ending in `..` if it was longer.
-pub(crate) fn truncate(text: &str, width: usize) -> String {
-    if text.chars().count() <= width {
-        return text.to_owned();
-    }
-    text.chars().take(width - 2).chain("..".chars()).collect()
 }
