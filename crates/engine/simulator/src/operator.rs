@@ -32,6 +32,15 @@ pub trait Operator<M> {
     /// Works until everything waits.
     fn run(&mut self, now: Nanos) -> OperatorTurn<M>;
 
+    /// Returns the progress of the operator's work.
+    fn status(&self) -> &dyn OperatorStatus;
+
+    /// Accepts the state of the current step of the run's ending, for a user who is watching.
+    fn show_step(&self, step: &str, progress: &Progress);
+}
+
+/// The progress of an [`Operator`]'s work, which doesn't depend on the type of its messages.
+pub trait OperatorStatus {
     /// Returns whether the one-time initialization of the cluster has succeeded.
     fn is_initialized(&self) -> bool;
 
@@ -54,9 +63,6 @@ pub trait Operator<M> {
 
     /// Returns the reason why the operator has not finished with the `members`, if there is one.
     fn obstacle(&self, members: NodeSet) -> Option<Obstacle>;
-
-    /// Accepts the state of the current step of the run's ending, for a user who is watching.
-    fn show_step(&self, step: &str, progress: &Progress);
 }
 
 /// The state of one of the steps with which a run ends.

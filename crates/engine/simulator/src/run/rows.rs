@@ -61,7 +61,7 @@ impl Simulator<'_> {
     }
 
     fn latest_rows(&self) -> Option<RowKeys> {
-        self.cluster.operator.as_ref()?.latest_rows()
+        self.cluster.operator.as_ref()?.status().latest_rows()
     }
 
     /// Notes the rows that have vanished or appeared since the `baseline`. The replicas must just have
