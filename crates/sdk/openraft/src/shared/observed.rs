@@ -16,7 +16,7 @@ use super::convert::{log_entry, machine_state};
 use super::openraft::storage::{RaftLogStorage, RaftStateMachine};
 use super::openraft::{LogIdOptionExt, RaftLogReader};
 use super::storage::{self, CurrentSnapshot, Data, Meta, StorageResult};
-use super::{Application, LogId, Vote, ballot, position};
+use super::{Application, IS_V0_9, LogId, Vote, ballot, position};
 use crate::calls::Method;
 use crate::observer;
 use crate::tracker::{MachineState, Position, Recovered, Tracker};
@@ -28,7 +28,15 @@ pub(super) async fn recover<A: Application>(
     log: &mut A::LogStore,
     machine: &mut A::StateMachine,
 ) -> Result<Recovered, BoxError> {
-    let vote = match storage::prepare::<A>(log, machine).await? {
+    // openraft 0.10 would do this at startup, where it would look like a snapshot from the leader.
+    if !IS_V0_9
+        && let Some(snapshot) = machine.get_current_snapshot().await?
+        && snapshot.meta.last_log_id > machine.applied_state().await?.0
+    {
+        machine.install_snapshot(&snapshot.meta, snapshot.snapshot).await?;
+    }
+
+    let vote = match storage::read_vote::<A>(log).await? {
         Some(vote) => vote,
         None if node.has_prior_state() => {
             return Err("the vote is missing, but this node has run before".into());

@@ -22,20 +22,6 @@ pub(super) type CurrentSnapshot<A> = Option<SnapshotOf<<A as Application>::Types
 pub(super) type Data<A> =
     <<A as Application>::StateMachine as RaftStateMachine<<A as Application>::Types>>::SnapshotData;
 
-/// Prepares newly opened storage for use, and returns the saved vote.
-pub(super) async fn prepare<A: Application>(
-    log: &mut A::LogStore,
-    machine: &mut A::StateMachine,
-) -> io::Result<Option<Vote<A::Types>>> {
-    // openraft would do this at startup, where it would look like a snapshot from the leader.
-    if let Some(snapshot) = machine.get_current_snapshot().await?
-        && snapshot.meta.last_log_id > machine.applied_state().await?.0
-    {
-        machine.install_snapshot(&snapshot.meta, snapshot.snapshot).await?;
-    }
-    read_vote::<A>(log).await
-}
-
 pub(super) async fn read_vote<A: Application>(
     log: &mut A::LogStore,
 ) -> io::Result<Option<Vote<A::Types>>> {

@@ -4,12 +4,14 @@
 //! wrappers therefore have inherent methods, and a module for each case implements the traits that
 //! are available.
 
+use std::fmt::Debug;
+use std::ops::RangeBounds;
 use std::sync::Arc;
 
 use openraft::storage::{RaftLogStorage, RaftLogStorageExt, RaftStateMachine};
 use openraft::{
-    Config, Entry, LogId, RaftLogReader, RaftSnapshotBuilder, RaftTypeConfig, Snapshot,
-    SnapshotMeta, Vote,
+    Config, Entry, LogId, LogState, OptionalSend, RaftLogReader, RaftSnapshotBuilder,
+    RaftTypeConfig, Snapshot, SnapshotMeta, Vote,
 };
 use squall_system::NodeId;
 use squall_tokio::BoxError;
@@ -17,7 +19,7 @@ use squall_tokio::BoxError;
 use super::convert::log_entry;
 use super::network::Network;
 use super::observed::{Builder, ObservedLog, ObservedSnapshotBuilder, ObservedStateMachine};
-use super::{Application, Raft, SupportedTypes, position};
+use super::{Application, Raft, StoredMembership, SupportedTypes, position};
 use crate::calls::Method;
 
 pub(super) type StorageResult<T> = Result<T, openraft::StorageError<NodeId>>;
@@ -27,14 +29,6 @@ pub(super) type CurrentSnapshot<A> = Option<Snapshot<<A as Application>::Types>>
 type Responses<A> = Vec<<<A as Application>::Types as RaftTypeConfig>::R>;
 type Reader<A> =
     <<A as Application>::LogStore as RaftLogStorage<<A as Application>::Types>>::LogReader;
-
-/// Prepares newly opened storage for use, and returns the saved vote.
-pub(super) async fn prepare<A: Application>(
-    log: &mut A::LogStore,
-    _: &mut A::StateMachine,
-) -> StorageResult<Option<Vote<NodeId>>> {
-    read_vote::<A>(log).await
-}
 
 pub(super) async fn read_vote<A: Application>(
     log: &mut A::LogStore,
@@ -113,14 +107,9 @@ impl<C: SupportedTypes, B: RaftSnapshotBuilder<C>> RaftSnapshotBuilder<C>
 
 #[cfg(feature = "storage-v2")]
 mod v2 {
-    use std::fmt::Debug;
-    use std::ops::RangeBounds;
-
     use openraft::storage::LogFlushed;
-    use openraft::{LogState, OptionalSend};
 
     use super::*;
-    use crate::v0_9::StoredMembership;
 
     impl<A: Application> RaftLogReader<A::Types> for ObservedLog<A> {
         async fn try_get_log_entries<R: RangeBounds<u64> + Clone + Debug + OptionalSend>(
@@ -218,14 +207,10 @@ mod v2 {
 
 #[cfg(not(feature = "storage-v2"))]
 mod v1 {
-    use std::fmt::Debug;
-    use std::ops::RangeBounds;
-
+    use openraft::RaftStorage;
     use openraft::storage::Adaptor;
-    use openraft::{LogState, OptionalSend, RaftStorage};
 
     use super::*;
-    use crate::v0_9::StoredMembership;
 
     type Adapted<A> = Adaptor<<A as Application>::Types, Half<A>>;
 
