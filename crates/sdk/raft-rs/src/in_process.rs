@@ -16,7 +16,7 @@ use squall_system::{
     RaftEventKinds, RaftStatus, Role,
 };
 
-use crate::observer::{Event, Observer, Sink};
+use crate::observer::{Event, Observer, Sink, Violation};
 
 /// The kinds of Raft event that an [`Observer`] reports, for use in a contract.
 pub const RAFT_EVENTS: RaftEventKinds = RaftEventKinds::of(&[
@@ -125,18 +125,21 @@ impl<F: FnMut(RaftEvent) + Send> Sink for Emitter<F> {
                 RaftEvent::SnapshotInstalled { index, term: Some(term), digest: None }
             }
             Event::Compact { first_index } => RaftEvent::Compact { first_index },
-            Event::StorageContractBroken(problem) => {
-                squall_assert::always!(false, "storage-contract", "{problem}");
-                return;
-            }
-            Event::SnapshotOutdated(problem) => {
-                squall_assert::always!(false, "snapshot-is-current", "{problem}");
-                return;
-            }
         };
 
         self.state.lock().apply(event);
         (self.emit)(event);
+    }
+
+    fn fail(&mut self, violation: Violation<'_>) {
+        match violation {
+            Violation::StorageContractBroken(problem) => {
+                squall_assert::always!(false, "storage-contract", "{problem}");
+            }
+            Violation::SnapshotOutdated(problem) => {
+                squall_assert::always!(false, "snapshot-is-current", "{problem}");
+            }
+        }
     }
 }
 

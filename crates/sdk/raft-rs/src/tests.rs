@@ -6,7 +6,7 @@ use raft::eraftpb::{ConfChange, ConfChangeType, Entry, Message, MessageType};
 use raft::storage::MemStorage;
 use raft::RawNode;
 
-use crate::observer::{Event, Observer, Sink, StateDigest};
+use crate::observer::{Event, Observer, Sink, StateDigest, Violation};
 
 /// Node 1 of a cluster, with its observer.
 struct Observed {
@@ -23,6 +23,10 @@ impl Sink for Sender<String> {
             _ => format!("{event:?}"),
         };
         self.send(text).unwrap();
+    }
+
+    fn fail(&mut self, violation: Violation<'_>) {
+        self.send(format!("{violation:?}")).unwrap();
     }
 }
 
