@@ -39,6 +39,7 @@ pub(in crate::process) struct Coroutine(Arc<Shared>);
 
 /// The state shared between the host and the thread. Only `turn` is accessed concurrently; it
 /// orders all other accesses, including those to the data that the body captures.
+#[derive(Default)]
 struct Shared {
     turn: AtomicU32,
     body: Cell<Option<Body>>,
@@ -56,12 +57,8 @@ impl Coroutine {
     pub(in crate::process) fn new() -> Coroutine {
         Coroutine(Arc::new(Shared {
             turn: AtomicU32::new(STARTING),
-            body: Cell::new(None),
-            result: Cell::new(std::ptr::null_mut()),
-            is_finished: Cell::new(false),
             is_borrowed: *USES_BORROWING,
-            contexts: borrow::Contexts::default(),
-            stack_top: Cell::new(0),
+            ..Shared::default()
         }))
     }
 
