@@ -49,7 +49,7 @@ impl Checker {
         self.roster.force(seq, voters, kept);
 
         // A server's recovery tool may rewrite the log and the term, and reports no events.
-        if self.is_black_box {
+        if self.contract.is_black_box {
             voters.iter().for_each(|node| self.release(node, Release::Operator));
         }
 

@@ -1,5 +1,6 @@
 //! The reach of the checks: which of them the system's events enable, and which a run has tested.
 
+use squall_trace::violation::Check;
 use squall_trace::{CheckId, Signature};
 
 use super::Checker;
@@ -12,16 +13,14 @@ impl Checker {
     /// Returns the signatures that cannot be detected because the system doesn't report all of the
     /// Raft events that they depend on.
     pub fn undetectable_signatures(&self) -> impl Iterator<Item = String> {
-        let without_events = CHECKS.iter().flat_map(move |(check, _, inputs)| {
-            let kinds = check.kinds.iter().zip(*inputs);
-            let disabled =
-                kinds.filter(move |(_, inputs)| !self.violation_log.can_rely_on(**inputs));
-            disabled.map(|((kind, _), _)| format!("{}/{kind}", check.name()))
-        });
+        let without_events =
+            CHECKS.iter().flat_map(|(check, _, inputs)| self.without_events(check, inputs));
 
         // More events wouldn't enable a rule that the system has turned off.
         let turned_off = Vec::from_iter(self.spec.disabled_rules());
-        without_events.filter(move |signature| turned_off.iter().all(|off| **off != **signature))
+        without_events
+            .filter(move |signature| !turned_off.contains(signature))
+            .map(|signature| signature.to_string())
     }
 
     /// Returns the signatures that the checker can't report, for lack of events or because the system
@@ -33,16 +32,18 @@ impl Checker {
     pub fn unreportable_signatures(&self) -> Vec<Signature> {
         let mut signatures = Vec::from_iter(self.spec.disabled_rules());
         for (check, _, inputs) in CHECKS {
-            if check.id == CheckId::Durability || check.id.awaited_by().is_some() {
-                continue;
-            }
-            for ((kind, _), inputs) in check.kinds.iter().zip(*inputs) {
-                if !self.violation_log.can_rely_on(*inputs) {
-                    signatures.push(Signature::new(check.name(), kind));
-                }
+            if check.id != CheckId::Durability && check.id.awaited_by().is_none() {
+                signatures.extend(self.without_events(check, inputs));
             }
         }
         signatures
+    }
+
+    /// Returns the signatures of `check` that depend on events that the system doesn't report.
+    fn without_events(&self, check: &Check, inputs: &[Inputs]) -> Vec<Signature> {
+        let kinds = check.kinds.iter().zip(inputs);
+        let disabled = kinds.filter(|(_, inputs)| !self.violation_log.can_rely_on(**inputs));
+        disabled.map(|((kind, _), _)| Signature::new(check.name(), kind)).collect()
     }
 
     /// Returns the name of every check and whether it was tested. A check counts as tested if
@@ -77,27 +78,24 @@ impl Checker {
     }
 
     fn is_enabled(&self, name: &str) -> bool {
-        if name == CheckId::Spec.name() && self.spec.is_disabled_by_contract() {
-            return false;
-        }
-        if name == CheckId::ElectionQuorum.name() && self.is_volatile {
-            return false;
-        }
-
         let is_available = |inputs: &Inputs| self.violation_log.can_rely_on(*inputs);
-
-        // Lost writes are also detected from the client history alone.
-        name == CheckId::Durability.name()
-            || CHECKS.iter().any(|(check, _, inputs)| {
+        match CheckId::named(name) {
+            Some(CheckId::Spec) if self.spec.is_disabled_by_contract() => false,
+            Some(CheckId::ElectionQuorum) if self.contract.is_volatile => false,
+            // Lost writes are also detected from the client history alone.
+            Some(CheckId::Durability) => true,
+            _ => CHECKS.iter().any(|(check, _, inputs)| {
                 check.name() == name && (inputs.is_empty() || inputs.iter().any(is_available))
-            })
+            }),
+        }
     }
 
     /// Returns whether the checker knows enough about the committed log to compare it with the
     /// [`DiskContents`](squall_trace::DiskContents) at the end of the run.
     #[must_use]
     pub fn can_check_disks(&self) -> bool {
-        !self.is_black_box && self.violation_log.is_enabled(durability::Kind::AckedWriteLost)
+        !self.contract.is_black_box
+            && self.violation_log.is_enabled(durability::Kind::AckedWriteLost)
     }
 
     /// Returns `true` if the nodes' recovered logs are enough to verify that every acknowledged

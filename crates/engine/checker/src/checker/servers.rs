@@ -46,7 +46,7 @@ pub(super) struct Servers {
 impl Checker {
     /// Adds the facts about servers that a reader needs to the message of a violation.
     pub fn add_server_context(&self, violation: &mut Violation) {
-        if self.has_operator && violation.is(AnomalyKind::StaleRead) {
+        if self.contract.has_operator && violation.is(AnomalyKind::StaleRead) {
             violation.add_clause(advice::STALE_READS);
         }
 
@@ -70,10 +70,10 @@ impl Checker {
                 None => format!("n{node} has the ID {id}"),
             });
         }
-        for node in self.unstarted_nodes().iter() {
+        for node in self.servers.named_members.iter() {
             let name = format!("n{node}");
             if violation.message.split(|c: char| !c.is_alphanumeric()).any(|word| word == name)
-                && self.servers.named_members.contains(node)
+                && self.replicas[node].since.durable.is_none()
             {
                 names.push(format!("{name} stands for a member that had not started"));
             }
@@ -83,22 +83,17 @@ impl Checker {
         }
     }
 
-    /// Returns the IDs under which no node has ever started.
-    fn unstarted_nodes(&self) -> NodeSet {
-        NodeSet::ALL.iter().filter(|node| self.replicas[*node].since.durable.is_none()).collect()
-    }
-
     /// Follows the formation of the cluster, the processes that the operator starts, and the events
     /// that only observers report.
     #[inline(always)]
     pub(super) fn observe_server(&mut self, event: &Event) {
-        if !self.has_operator && !self.is_black_box {
+        if !self.contract.has_operator && !self.contract.is_black_box {
             return;
         }
 
         cold_path();
 
-        if self.has_operator {
+        if self.contract.has_operator {
             self.formation.observe(event);
             self.replicated.observe(event);
         }

@@ -110,19 +110,15 @@ impl<'a> Writers<'a> {
         let mut once = BTreeSet::new();
         for write in seen {
             if !once.insert(write.id) {
-                violations.add(violation(
-                    Kind::AppendedTwice,
-                    write,
-                    read,
-                    "appears in the value twice",
-                ));
+                let what = "appears in the value twice";
+                violations.add(violation(Kind::AppendedTwice, write, read, index, what));
             }
 
             if let Outcome::Ok { index: later, .. } = write.outcome
                 && later > index
             {
                 let what = format!("was acknowledged at the later index {later}");
-                violations.add(violation(Kind::SeenBefore, write, read, &what));
+                violations.add(violation(Kind::SeenBefore, write, read, index, &what));
             }
         }
     }
@@ -162,12 +158,7 @@ impl<'a> Writers<'a> {
     }
 }
 
-fn violation(kind: Kind, write: &Operation, read: &Operation, what: &str) -> Violation {
-    let index = match read.outcome {
-        Outcome::Ok { index, .. } => index,
-        _ => 0,
-    };
-
+fn violation(kind: Kind, write: &Operation, read: &Operation, index: u64, what: &str) -> Violation {
     let message = format!(
         "the read of {} at index {index} (op {}) saw op {} ({}), which {what}",
         display_bytes(write.op.key()),
