@@ -241,7 +241,7 @@ impl<'a> DepthFirstSearch<'a> {
             Candidate::Optional(group) => {
                 let before = self.checkpoint(Some(group));
                 let action = self.optional.groups[group as usize].action;
-                self.optional.take(group);
+                self.optional.groups[group as usize].used += 1;
                 self.state = self.apply(action).expect("every choice is applicable");
                 self.must_observe = true;
                 before
@@ -258,7 +258,7 @@ impl<'a> DepthFirstSearch<'a> {
         }
 
         if let Some(group) = before.group {
-            self.optional.put_back(group);
+            self.optional.groups[group as usize].used -= 1;
         }
 
         self.state = before.state;
@@ -329,15 +329,12 @@ impl<'a> DepthFirstSearch<'a> {
         let mut fingerprint = self.fingerprint
             ^ mix(u64::from(self.state) << 1 | u64::from(self.must_observe) | 1 << 62);
 
-        for group in 0..self.optional.groups.len() as u32 {
-            let used = self.optional.used(group);
+        for (group, &Group { action, used, .. }) in self.optional.groups.iter().enumerate() {
             if self.optional.has_dominance {
-                let action = self.optional.groups[group as usize].action;
                 // The count of an obsolete group must not distinguish search states.
-                self.counts[group as usize] =
-                    if self.is_obsolete(action) { 0 } else { used as u16 };
+                self.counts[group] = if self.is_obsolete(action) { 0 } else { used as u16 };
             } else {
-                fingerprint ^= mix(u64::from(group) << 32 | u64::from(used) | 1 << 63);
+                fingerprint ^= mix((group as u64) << 32 | u64::from(used) | 1 << 63);
             }
         }
 
@@ -514,21 +511,6 @@ impl OptionalOps {
         let fits_counter = |group: &Group| group.calls.len() <= usize::from(u16::MAX);
         let has_dominance = groups.len() <= MAX_GROUPS && groups.iter().all(fits_counter);
         OptionalOps { groups, has_dominance }
-    }
-
-    /// Marks the next member of `group` as linearized.
-    fn take(&mut self, group: u32) {
-        self.groups[group as usize].used += 1;
-    }
-
-    /// Undoes [`OptionalOps::take`].
-    fn put_back(&mut self, group: u32) {
-        self.groups[group as usize].used -= 1;
-    }
-
-    /// Returns the number of members of `group` that have been linearized.
-    fn used(&self, group: u32) -> u32 {
-        self.groups[group as usize].used
     }
 }
 

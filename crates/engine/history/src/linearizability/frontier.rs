@@ -203,7 +203,7 @@ impl<'a> FrontierSearch<'a> {
                 Err(SearchResult::OutOfStates) => return None,
                 Err(result) => return Some(result),
             }
-            if self.frontier.list().is_empty() {
+            if self.frontier.list.is_empty() {
                 return Some(if self.is_incomplete {
                     SearchResult::OutOfSlots
                 } else {
@@ -288,7 +288,7 @@ impl<'a> FrontierSearch<'a> {
         self.slots[slot as usize] = open;
 
         // An optional operation is "either" from the start, because it doesn't have to take effect.
-        let mut list = std::mem::take(self.frontier.list_mut());
+        let mut list = std::mem::take(&mut self.frontier.list);
         for search_state in &mut list {
             if open.is_optional() {
                 search_state.either |= open.bit();
@@ -296,7 +296,7 @@ impl<'a> FrontierSearch<'a> {
                 self.settle(search_state, open);
             }
         }
-        *self.frontier.list_mut() = list;
+        self.frontier.list = list;
         true
     }
 
@@ -328,7 +328,7 @@ impl<'a> FrontierSearch<'a> {
             let mut next = Frontier::default();
             let mut exhausted = vec![false; self.deferred.len()];
             let work = self.split_frontier(returning, &mut next);
-            let expansion = if work.list().is_empty() {
+            let expansion = if work.list.is_empty() {
                 Ok(())
             } else {
                 let left = Bounds { cost: bounds.cost.saturating_sub(self.cost), ..bounds };
@@ -358,7 +358,7 @@ impl<'a> FrontierSearch<'a> {
     fn split_frontier(&self, returning: OpenOperation, next: &mut Frontier) -> Frontier {
         let bit = returning.bit();
         let mut work = Frontier::default();
-        for &search_state in self.frontier.list() {
+        for &search_state in &self.frontier.list {
             if search_state.done & bit != 0 {
                 self.keep(next, search_state, bit);
             } else if search_state.either & bit != 0 {
@@ -419,7 +419,7 @@ impl FrontierSearch<'_> {
         let spare = self.slots_of_deferred_actions();
         let pooled = OpenOperation::placeholder(POOLED_SLOT, Action::Write(UNOBSERVED));
 
-        while let Some(from) = work.pop() {
+        while let Some(from) = work.list.pop() {
             for (exhausted, slots) in exhausted.iter_mut().zip(&spare) {
                 *exhausted |= slots & !from.done == 0;
             }
@@ -442,7 +442,7 @@ impl FrontierSearch<'_> {
                 if to.done & returning.bit() != 0 {
                     self.keep(next, to, returning.bit());
                 } else if reached.add(to, self.pure, self.no_mismatch_left) {
-                    work.list_mut().push(to);
+                    work.list.push(to);
                 }
             }
 
@@ -504,7 +504,7 @@ impl FrontierSearch<'_> {
 
     /// Returns the operation in `slots` that has the earliest deadline.
     fn earliest(&self, slots: Slots) -> Option<OpenOperation> {
-        let opens = SlotIter(slots).map(|slot| self.slots[slot as usize]);
+        let opens = each_slot(slots).map(|slot| self.slots[slot as usize]);
         opens.min_by_key(|open| (open.deadline, open.slot))
     }
 
@@ -623,7 +623,7 @@ impl FrontierSearch<'_> {
     /// Calls [`Self::settle`] for every in-flight operation that this search state has yet to
     /// linearize (one that is marked neither done nor "either").
     fn settle_all(&self, search_state: &mut SearchState) {
-        for slot in SlotIter(self.taken & !(search_state.done | search_state.either)) {
+        for slot in each_slot(self.taken & !(search_state.done | search_state.either)) {
             self.settle(search_state, self.slots[slot as usize]);
         }
     }
@@ -695,7 +695,7 @@ impl FrontierSearch<'_> {
         self.no_mismatch_left = self.model.last_mismatch.is_none_or(|until| until < self.now);
 
         let is_stale = |c: &SearchState| self.canonical(c.state) != c.state;
-        let is_stale = self.frontier.list().iter().any(is_stale);
+        let is_stale = self.frontier.list.iter().any(is_stale);
         if self.has_new_optional || is_stale {
             self.break_symmetry();
         }
@@ -715,7 +715,7 @@ impl FrontierSearch<'_> {
         // Adding the search states to an empty frontier removes those that are now dominated.
         let old = std::mem::take(&mut self.frontier);
         let mut new = Frontier::default();
-        for search_state in old.list() {
+        for search_state in &old.list {
             let mut to = SearchState {
                 state: self.canonical(search_state.state),
                 done: search_state.done & !freed,
@@ -737,7 +737,7 @@ impl FrontierSearch<'_> {
         let mut groups = self.group_by_action(optional);
         groups.retain(|slots| slots.count_ones() > 1);
 
-        for search_state in self.frontier.list_mut() {
+        for search_state in &mut self.frontier.list {
             for &slots in &groups {
                 let lowest = lowest(slots, (search_state.done & slots).count_ones());
                 search_state.done = search_state.done & !slots | lowest;
@@ -761,7 +761,7 @@ impl FrontierSearch<'_> {
             open.is_optional()
                 && !self.upcoming.can_produce(from, made_by)
                 && !self.open.iter().any(makes)
-                && !self.frontier.list().iter().any(|c| c.state == from)
+                && !self.frontier.list.iter().any(|c| c.state == from)
         };
         self.open.iter().filter(is_dead).fold(0, |dead, open| dead | open.bit())
     }
@@ -769,7 +769,7 @@ impl FrontierSearch<'_> {
     /// Returns two sets of operations with unknown outcomes that no longer need a slot: those to
     /// drop, and those to move to the pool of interchangeable writes.
     fn droppable(&mut self) -> (Slots, Slots) {
-        let all_done = self.frontier.list().iter().fold(Slots::MAX, |all, c| all & c.done);
+        let all_done = self.frontier.list.iter().fold(Slots::MAX, |all, c| all & c.done);
         let is_tight = self.taken.count_ones() > SLOTS_TIGHT;
 
         let mut droppable = 0;
@@ -880,7 +880,7 @@ impl FrontierSearch<'_> {
     fn min_unused_count(&self, action: Action) -> u32 {
         let slots = self.slots_of(action);
         let left = |search_state: &SearchState| (slots & !search_state.done).count_ones();
-        self.frontier.list().iter().map(left).min().unwrap_or(0)
+        self.frontier.list.iter().map(left).min().unwrap_or(0)
     }
 
     fn slots_of(&self, action: Action) -> Slots {
@@ -896,28 +896,17 @@ impl FrontierSearch<'_> {
 }
 
 /// Iterates over the slots in a set, in ascending order.
-struct SlotIter(Slots);
-
-impl Iterator for SlotIter {
-    type Item = u32;
-
-    fn next(&mut self) -> Option<u32> {
-        if self.0 == 0 {
-            return None;
-        }
-        let slot = self.0.trailing_zeros();
-        self.0 &= self.0 - 1;
+fn each_slot(mut slots: Slots) -> impl Iterator<Item = u32> {
+    std::iter::from_fn(move || {
+        let slot = slots.lowest_one()?;
+        slots &= slots - 1;
         Some(slot)
-    }
+    })
 }
 
 /// Returns the lowest `count` slots in `slots`.
 fn lowest(slots: Slots, count: u32) -> Slots {
-    let mut rest = slots;
-    for _ in 0..count {
-        rest &= rest - 1;
-    }
-    slots & !rest
+    each_slot(slots).take(count as usize).fold(0, |lowest, slot| lowest | 1 << slot)
 }
 
 /// A group of operations with unknown outcomes and the same action that have not been given slots

@@ -146,10 +146,10 @@ fn minimize(part: &mut Subhistory<'_>) {
             end = start.min(part.operations.len());
         }
 
-        if chunk == 1 && !shrunk {
-            break;
+        // Single operations are tried again until none can be removed.
+        if chunk > 1 || !shrunk {
+            chunk /= 2;
         }
-        chunk = if chunk == 1 { 1 } else { chunk / 2 };
     }
 }
 
@@ -247,12 +247,9 @@ fn with_dependents(part: &Subhistory<'_>, pos: usize) -> Vec<usize> {
 /// Returns `part` without the operations at `positions`, except for those that a remaining response
 /// may depend on.
 fn without<'a>(part: &Subhistory<'a>, positions: &[usize]) -> Subhistory<'a> {
-    let is_chosen = |pos: &usize| positions.binary_search(pos).is_ok();
-    let (removed, stay): (Vec<usize>, Vec<usize>) = (0..part.operations.len()).partition(is_chosen);
-    let at =
-        |positions: Vec<usize>| positions.into_iter().map(|pos| part.operations[pos]).collect();
-    let mut removed: Vec<&Operation> = at(removed);
-    let mut operations: Vec<&Operation> = at(stay);
+    let kept = (0..part.operations.len()).filter(|pos| positions.binary_search(pos).is_err());
+    let mut operations: Vec<&Operation> = kept.map(|pos| part.operations[pos]).collect();
+    let mut removed: Vec<&Operation> = positions.iter().map(|pos| part.operations[*pos]).collect();
 
     // An operation that is put back may depend on other removed ones, so repeat until none does.
     loop {

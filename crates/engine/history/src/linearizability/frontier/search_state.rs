@@ -66,7 +66,8 @@ impl SearchState {
 /// A set of search states in which no member [dominates](SearchState::dominates) another.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Frontier {
-    list: Vec<SearchState>,
+    /// The members. Only [`Frontier::add`] checks for dominance.
+    pub(super) list: Vec<SearchState>,
     /// The work done on this set: one unit per insertion attempt, plus one per 16 comparisons.
     pub(super) cost: u64,
 }
@@ -87,19 +88,6 @@ impl Frontier {
     /// Returns the allocated memory in bytes.
     pub(super) fn bytes(&self) -> u64 {
         allocated(&self.list)
-    }
-
-    pub(super) fn pop(&mut self) -> Option<SearchState> {
-        self.list.pop()
-    }
-
-    pub(super) fn list(&self) -> &[SearchState] {
-        &self.list
-    }
-
-    /// Returns the search states for modification, without dominance checks.
-    pub(super) fn list_mut(&mut self) -> &mut Vec<SearchState> {
-        &mut self.list
     }
 }
 
