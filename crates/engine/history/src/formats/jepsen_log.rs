@@ -8,6 +8,7 @@ use bytes::Bytes;
 use squall_system::{Op, Output};
 
 use super::events::{EventKind, Events};
+use super::jepsen::name_of;
 use super::value::invalid_initial;
 use super::{
     FormatHints, HistoryFileError, HistoryFormat, HistoryModel, ImportedHistory, jepsen_text,
@@ -76,15 +77,14 @@ fn event(line: &str, events: &mut Events) -> Result<Option<(u64, EventKind)>, St
 
     let process = process.parse().map_err(|_| format!("`{process}` is not a process number"))?;
     let open = events.open(process);
-    let is_same = match open {
-        Some(op) => f == name(op),
+    let open_name = open.map(|op| format!(":{}", name_of(op.kind())));
+    let is_same = match &open_name {
+        Some(name) => f == name,
         None => matches!(f, ":read" | ":write" | ":cas"),
     };
     if kind != ":invoke" && !is_same {
-        return Err(format!(
-            "found a completion of `{f}`, but the open operation is `{}`",
-            open.map_or("", name)
-        ));
+        let name = open_name.unwrap_or_default();
+        return Err(format!("found a completion of `{f}`, but the open operation is `{name}`"));
     }
 
     let found = match kind {
@@ -111,14 +111,6 @@ fn event(line: &str, events: &mut Events) -> Result<Option<(u64, EventKind)>, St
     }
 
     Ok(Some((process, found)))
-}
-
-fn name(op: &Op) -> &'static str {
-    match op {
-        Op::Get { .. } => ":read",
-        Op::Cas { .. } => ":cas",
-        _ => ":write",
-    }
 }
 
 fn op(f: &str, value: &str) -> Result<Op, String> {
