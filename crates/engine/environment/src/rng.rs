@@ -59,13 +59,6 @@ pub enum StreamKey {
     },
     /// The latencies and outcomes of operations on a node's disk.
     Disk(NodeId),
-    /// The random choices made during one crash of a node.
-    Crash {
-        /// The node that crashes.
-        node: NodeId,
-        /// The ordinal number of this crash among the node's crashes.
-        number: u64,
-    },
     /// A node's own random numbers during one incarnation, for example for election timeouts.
     Node {
         /// The node's ID.
@@ -131,7 +124,6 @@ impl StreamKey {
         let [kind, first, second] = match self {
             StreamKey::Link { from, to } => [1, from, to],
             StreamKey::Disk(node) => [2, node, 0],
-            StreamKey::Crash { node, number } => [3, node, number],
             StreamKey::Node { id, incarnation } => [4, id, incarnation],
             StreamKey::Client(client) => [5, client, 0],
             StreamKey::Nemesis(number) => [6, number, 0],
