@@ -391,8 +391,7 @@ impl Inode {
                 change.state = Durability::Durable;
             }
         }
-        let sector = options.sector_bytes.into();
-        self.power_loss(options, sector, order, loss);
+        self.power_loss(options, order, loss);
     }
 
     /// Overwrites stored bytes, bypassing the undo log. Never changes the file's length or space.
@@ -469,10 +468,10 @@ impl Inode {
     pub(super) fn power_loss(
         &mut self,
         options: &DiskOptions,
-        sector: u64,
         order: Order,
         loss: &mut PowerLossReport,
     ) {
+        let sector = options.sector_bytes.into();
         let mut changes = std::mem::take(&mut self.dirty);
         for change in changes.iter_mut().rev() {
             change.kind.undo(&mut self.data);
