@@ -43,7 +43,7 @@ pub(crate) struct MessageHold {
 
 /// The network and the connection state of all links.
 pub(crate) struct Transport {
-    network: Network,
+    pub(super) network: Network,
     nodes: NodeId,
     /// The system-specific message names that faults select messages by. The network identifies
     /// each name by its index in this list.
@@ -90,14 +90,6 @@ impl Transport {
     /// Returns the number of nodes.
     pub(super) fn nodes(&self) -> NodeId {
         self.nodes
-    }
-
-    pub(super) fn network(&self) -> &Network {
-        &self.network
-    }
-
-    pub(super) fn network_mut(&mut self) -> &mut Network {
-        &mut self.network
     }
 
     /// Returns a `MessageScope` that matches the selected messages on `links`, and registers any new
