@@ -19,13 +19,11 @@ mod required;
 
 use std::collections::{BTreeMap, VecDeque};
 
-use squall_environment::KeyedRng;
 use squall_history::{OpId, Outcome};
-use squall_scenario::{ScriptedOp, Workload};
-use squall_system::{ClientId, Nanos, NodeId, Op, Refusal, SessionSeq, ValueAlphabet};
+use squall_scenario::ScriptedOp;
+use squall_system::{ClientId, Nanos, NodeId, Op, Refusal, SessionSeq};
 use squall_trace::{AppliedExemption, Event, EventKind, Exemption};
 
-use crate::plan::initial_voters;
 use crate::recorder::conditions::Action;
 use crate::recorder::missed::MissReason;
 use crate::workload::WorkloadGenerator;
@@ -157,19 +155,16 @@ enum WaitingFor {
 }
 
 impl Client {
-    pub(crate) fn new(
-        id: ClientId,
-        workload: &Workload,
-        alphabet: ValueAlphabet,
-        rng: &KeyedRng,
-    ) -> Self {
+    pub(crate) fn new(id: ClientId, world: &World<'_>) -> Self {
+        let workload = &world.scenario().workload;
+
         // Pick this client's steps from the script, which all clients share.
         let steps = workload.script.iter().enumerate().filter(|(_, step)| step.client == id);
         let script = steps.map(|(index, step)| (index, step.clone())).collect();
 
         Client {
             id,
-            generator: WorkloadGenerator::new(workload, alphabet, id, rng),
+            generator: WorkloadGenerator::new(workload, world.contract().values, id, &world.rng),
             instructions: None,
             script: if workload.script.is_empty() { None } else { Some(script) },
             script_index: None,
@@ -238,7 +233,7 @@ impl Client {
     /// Chooses the client's first node, and schedules its first operation.
     pub(crate) fn begin(&mut self, world: &mut World<'_>) {
         // No client starts at a learner or a spare, though roaming or a retry may lead it there.
-        let initial = initial_voters(world.plan).union(world.tier_nodes());
+        let initial = world.initial_nodes();
         self.preferred_node = pick_node(world.serving.intersection(initial), self.id - 1);
         self.pace_at = world.now();
 
@@ -438,16 +433,8 @@ impl Client {
         self.require(world, false, Vec::new());
     }
 
-    /// Gives the operation in flight one more attempt's worth of time, now that the conditions are
-    /// ideal.
-    pub(crate) fn wind_down(&mut self, world: &mut World<'_>) {
-        if let Some(timeout) = world.phases.ideal_timeout {
-            self.limit_operation(world, timeout);
-        }
-    }
-
     /// Gives the operation in flight at most `timeout` more nanoseconds.
-    fn limit_operation(&mut self, world: &mut World<'_>, timeout: Nanos) {
+    pub(crate) fn limit_operation(&mut self, world: &mut World<'_>, timeout: Nanos) {
         let Some(operation) = &mut self.operation else { return };
         operation.deadline = operation.deadline.min(world.now() + timeout);
         let at = self.wake_at.min(operation.deadline);

@@ -22,8 +22,7 @@ pub(crate) struct Caller {
 
 impl Caller {
     pub(crate) fn new(id: ClientId, world: &mut World<'_>) -> Self {
-        let mut client =
-            Client::new(id, &world.scenario().workload, world.contract().values, &world.rng);
+        let mut client = Client::new(id, world);
 
         // An empty script keeps the client from generating operations of its own.
         client.script = Some(VecDeque::new());

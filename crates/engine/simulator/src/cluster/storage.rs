@@ -205,9 +205,7 @@ impl Storage {
     /// Records the failed reads of a server in the given incarnation, and its reads of damaged bytes.
     /// Until it restarts, it reads an intact copy of those from its page cache instead.
     pub(super) fn record_reads(&mut self, world: &mut World<'_>, incarnation: u64) {
-        if self.disk().has_injected_faults() {
-            self.record_faults(world, UNPLANNED, Event::NO_CAUSE);
-        }
+        self.record_faults(world, UNPLANNED, Event::NO_CAUSE);
 
         let reads = self.disk_mut().take_damage_reads();
         let exposed = || self.damage.iter().filter(|damage| damage.incarnation < incarnation);

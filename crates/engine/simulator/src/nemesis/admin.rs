@@ -239,20 +239,19 @@ impl Injector<'_, '_> {
             Origin::HealthCheck(_) => {}
             _ => op.unrecognized_errors = 0,
         }
+
+        if let Reply::Failed(refusal) = reply {
+            op.last_refusal = Some(refusal.name());
+        }
         match reply {
             Reply::Ok { .. } => self.end_admin(index, None, cause),
-            Reply::Failed(refusal @ Refusal::NotLeader { hint }) => {
-                op.last_refusal = Some(refusal.name());
-                op.hint = hint;
-            }
+            Reply::Failed(Refusal::NotLeader { hint }) => op.hint = hint,
             // Retrying cannot help. The change may be invalid because an earlier attempt already
             // applied it.
             Reply::Failed(refusal @ (Refusal::InvalidChange | Refusal::Unsupported)) => {
-                op.last_refusal = Some(refusal.name());
                 self.end_admin(index, Some(refusal.name()), cause);
             }
-            Reply::Failed(refusal) => op.last_refusal = Some(refusal.name()),
-            Reply::Unknown(_) => {}
+            Reply::Failed(_) | Reply::Unknown(_) => {}
         }
     }
 
@@ -496,8 +495,7 @@ impl Injector<'_, '_> {
 
     /// Returns `node` and the nodes with which it can exchange messages.
     fn peers_of(&self, node: NodeId) -> NodeSet {
-        let is_open = |from, to| !self.world.network().is_blocked(self.world.now(), from, to);
-        self.cluster.ids(|peer| peer.id == node || is_open(node, peer.id) && is_open(peer.id, node))
+        self.cluster.ids(|peer| peer.id == node || self.world.is_connected(node, peer.id))
     }
 
     /// Returns the cluster membership according to the leader. If there is no leader, the most

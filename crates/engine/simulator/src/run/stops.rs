@@ -21,7 +21,7 @@ impl Simulator<'_> {
             if let Some(stopping) = self.cluster[id].overdue_stop(self.world.now())
                 && self.may_be_held_up(id, stopping.fault)
             {
-                self.cluster[id].kill_if_stopping(&mut self.world);
+                self.cluster[id].force_stop(&mut self.world, stopping);
             }
         }
     }

@@ -32,9 +32,7 @@ pub(super) fn remove_kinds(search: &mut Search<'_>) {
     for (kind, _) in kinds {
         let mut candidate = without_late_steps(&search.best);
         candidate.scenario.faults.retain(|planned| kind_of(&planned.fault) != kind);
-        if candidate != search.best.candidate {
-            search.attempt(candidate);
-        }
+        search.attempt_change(|scenario| *scenario = candidate.scenario);
     }
 }
 

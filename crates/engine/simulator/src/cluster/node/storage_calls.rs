@@ -85,9 +85,7 @@ impl SimNode {
         };
 
         // A read is not an effect, so its failure has not been recorded yet.
-        if self.disk().has_injected_faults() {
-            self.record_disk_faults(world, UNPLANNED);
-        }
+        self.record_disk_faults(world, UNPLANNED);
 
         // This is the last moment for a crash that is confined to the call.
         if let Some(armed) = self.crashes.armed()
