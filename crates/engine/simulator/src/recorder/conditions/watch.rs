@@ -70,6 +70,8 @@ pub(super) struct Watch {
     count_at_cooldown: u64,
     /// The end of the latest cooldown.
     cooldown_end: Nanos,
+    /// The time before which no match can count for any action.
+    idle_until: Nanos,
     waiters: BTreeMap<Action, Waiter>,
     /// The waiters whose time had not come at the latest match, by that time.
     early: BTreeSet<(Nanos, Order, Action)>,
@@ -91,6 +93,7 @@ impl Watch {
             count: 0,
             count_at_cooldown: 0,
             cooldown_end: 0,
+            idle_until: Nanos::MAX,
             waiters: BTreeMap::new(),
             early: BTreeSet::new(),
             counting: BTreeSet::new(),
@@ -99,12 +102,7 @@ impl Watch {
 
     /// Returns the time before which no match can count for any action.
     pub(super) fn idle_until(&self) -> Nanos {
-        let first_due = match (self.counting.first(), self.early.first()) {
-            (Some(_), _) => 0,
-            (None, Some((from, ..))) => *from,
-            (None, None) => Nanos::MAX,
-        };
-        first_due.max(self.cooldown_end)
+        self.idle_until
     }
 
     /// Returns the filter, if the trigger is an event.
@@ -126,6 +124,7 @@ impl Watch {
         let waiter = Waiter { order, nth: when.nth, after: when.after, from, due: None };
         self.waiters.insert(action, waiter);
         self.early.insert((from, order, action));
+        self.update_idle_time();
     }
 
     /// Removes an action, and returns whether it was waiting here.
@@ -135,6 +134,7 @@ impl Watch {
             Some(due) => self.counting.remove(&(due, waiter.order, action)),
             None => self.early.remove(&(waiter.from, waiter.order, action)),
         };
+        self.update_idle_time();
         true
     }
 
@@ -198,5 +198,15 @@ impl Watch {
                 self.cooldown_end = now.saturating_add(self.when.cooldown);
             }
         }
+        self.update_idle_time();
+    }
+
+    fn update_idle_time(&mut self) {
+        let first_due = match (self.counting.first(), self.early.first()) {
+            (Some(_), _) => 0,
+            (None, Some((from, ..))) => *from,
+            (None, None) => Nanos::MAX,
+        };
+        self.idle_until = first_due.max(self.cooldown_end);
     }
 }
