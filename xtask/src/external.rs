@@ -197,9 +197,13 @@ pub(crate) fn platforms(sh: &Shell) -> Result<()> {
         // Skip zstd's build script, which would need a C compiler for the target.
         let config = format!("target.{target}.zstd.rustc-link-lib=[]");
         let features = "openraft,openraft-0-10,raft-rs,squall-raft-rs/protobuf-codec";
-        cmd!(sh, "cargo clippy --config {config} --target {target}")
-            .args(["--package", "squall", "--features", features, "--", "-D", "warnings"])
-            .run()?;
+        let clippy = || cmd!(sh, "cargo clippy --config {config} --target {target}");
+        clippy().args(["-p", "squall", "--features", features, "--", "-D", "warnings"]).run()?;
+
+        // The command line needs Unix, and has a stand-in for the servers except on x86-64 Linux.
+        if target.contains("darwin") {
+            clippy().args(["-p", "squall-commands", "--", "-D", "warnings"]).run()?;
+        }
     }
     Ok(())
 }

@@ -39,6 +39,10 @@ pub(crate) fn can_fix_addresses() -> bool {
     true
 }
 
+pub(crate) fn unchanged_tables(_: &str, _: &[String]) -> Vec<String> {
+    Vec::new()
+}
+
 /// The files of a server, whose functions are only read where it can run.
 pub(crate) struct Binaries;
 
