@@ -30,11 +30,19 @@ pub(crate) struct HostFiles {
     revealed: RefCell<BTreeSet<String>>,
     /// The path under which each of the host's files was last opened.
     opened_as: BTreeMap<String, String>,
+    /// The paths that have turned out not to be links. Each lookup of a path asks about all of
+    /// its ancestors, and an interpreter looks up thousands as it starts.
+    non_links: RefCell<BTreeSet<String>>,
 }
 
 impl HostFiles {
     pub(crate) fn new(mounts: Arc<dyn Mounts>) -> Self {
-        HostFiles { mounts, revealed: RefCell::default(), opened_as: BTreeMap::new() }
+        HostFiles {
+            mounts,
+            revealed: RefCell::default(),
+            opened_as: BTreeMap::new(),
+            non_links: RefCell::default(),
+        }
     }
 
     fn source(&self, path: &str) -> Source {
@@ -81,9 +89,18 @@ impl HostFiles {
     }
 
     pub(crate) fn read_link(&self, path: &str) -> CallResult<Vec<u8>> {
+        if self.non_links.borrow().contains(path) {
+            return errno(EINVAL);
+        }
+
         match self.source(path) {
             Source::Host(host) => {
-                let target = fs::read_link(host).map_err(host_error)?;
+                let target = fs::read_link(host).map_err(|error| {
+                    if error.raw_os_error() == Some(EINVAL) {
+                        self.non_links.borrow_mut().insert(path.to_owned());
+                    }
+                    host_error(error)
+                })?;
                 self.reveal(&target.to_string_lossy());
                 Ok(target.into_os_string().into_vec())
             }
