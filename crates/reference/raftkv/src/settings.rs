@@ -202,6 +202,8 @@ fn parse_cluster(entries: &[String]) -> Result<BTreeMap<NodeId, Url>, String> {
 }
 
 fn config(args: &ServeArgs) -> Result<Config, String> {
+    const MAX_ELECTION_TICKS: u64 = 100_000;
+
     let base = match args.compat {
         Some(CompatMode::Raftexample) => Config::raftexample(),
         None => Config::default(),
@@ -209,12 +211,13 @@ fn config(args: &ServeArgs) -> Result<Config, String> {
 
     let tick_millis = args.heartbeat_millis / HEARTBEAT_TICKS;
     let election_ticks = args.election_millis / tick_millis;
-    if !(2 * HEARTBEAT_TICKS..=100_000).contains(&election_ticks) {
+    if !(2 * HEARTBEAT_TICKS..=MAX_ELECTION_TICKS).contains(&election_ticks) {
         let given = args.election_millis;
         let minimum = 2 * args.heartbeat_millis;
+        let maximum = MAX_ELECTION_TICKS * tick_millis;
         return Err(format!(
-            "--election-millis {given} is too short; it must be at least two heartbeat \
-                 intervals ({minimum} ms)"
+            "--election-millis {given} is out of range; it must be at least two heartbeat \
+             intervals ({minimum} ms), and at most {maximum} ms"
         ));
     }
 
@@ -312,6 +315,7 @@ mod tests {
             ("--tls-cert x", "--tls-key"),
             ("--heartbeat-millis 1", "--heartbeat-millis"),
             ("--election-millis 150", "--election-millis"),
+            ("--election-millis 9000000", "at most 2000000 ms"),
             ("--segment-bytes 1", "--segment-bytes"),
             ("--cluster-name a\u{7}b", "--cluster-name"),
         ];
