@@ -13,6 +13,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::sync::OnceLock;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
@@ -108,6 +109,10 @@ pub struct ManifestScenario {
     /// The package, the name and the ID of each function whose coverage is measured.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub functions: Vec<(String, String, u64)>,
+    /// The parsed form of `scenario`, from the manifest's validation. Parsing `swarm` costs as much as
+    /// a seed, and a sweep needs its scenarios many times.
+    #[serde(skip)]
+    parsed: OnceLock<Scenario>,
 }
 
 /// The error returned for an invalid sweep manifest.
@@ -134,11 +139,17 @@ impl ManifestScenario {
     ///
     /// Fails if the scenario is invalid, for example because the manifest was edited by hand.
     pub fn parse(&self) -> Result<Scenario, SweepManifestError> {
+        if let Some(parsed) = self.parsed.get() {
+            return Ok(parsed.clone());
+        }
+
         let text = self.scenario.to_string();
-        squall_scenario::parse_scenario(&self.name, &text, &[]).map_err(|problems| {
-            let messages: Vec<&str> = problems.list.iter().map(|p| &*p.message).collect();
-            SweepManifestError(format!("scenario {}: {}", self.name, messages.join("; ")))
-        })
+        let parsed =
+            squall_scenario::parse_scenario(&self.name, &text, &[]).map_err(|problems| {
+                let messages: Vec<&str> = problems.list.iter().map(|p| &*p.message).collect();
+                SweepManifestError(format!("scenario {}: {}", self.name, messages.join("; ")))
+            })?;
+        Ok(self.parsed.get_or_init(|| parsed).clone())
     }
 }
 

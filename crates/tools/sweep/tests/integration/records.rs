@@ -532,7 +532,8 @@ fn modified_or_invalid_manifest_is_rejected() {
 fn seeds_of_a_separate_program_are_saved_one_by_one() {
     let chunk_size = |program, end| {
         let model = manifest(&["a"], Seeds::Range { first: 0, end }, 1);
-        let scenarios = vec![ManifestScenario { program, ..model.scenarios[0].clone() }];
+        let mut scenarios = model.scenarios;
+        scenarios[0].program = program;
         let binary = BinaryInfo {
             command: model.program,
             version: BuildInfo::default(),
