@@ -191,10 +191,7 @@ fn commands() -> Vec<Row> {
 
 impl Scaling {
     pub(super) fn run(self, sh: &Shell) -> Result<()> {
-        let squall = match &self.squall {
-            Some(path) => path.canonicalize()?,
-            None => repo::squall(sh)?,
-        };
+        let squall = repo::squall_or_build(sh, self.squall.as_deref())?;
 
         println!("{:<36} {:>9} {:>9} {:>6} {:>6}", "", "CPU-s", "at 10x", "work", "growth");
         let mut flagged = Vec::new();
