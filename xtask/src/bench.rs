@@ -25,7 +25,8 @@ pub(crate) enum Bench {
     Overhead,
     /// CPU time of `squall check` on Jepsen register histories
     Check,
-    /// Simulated time per CPU-second of a store on openraft 0.9, under Squall and under turmoil
+    /// Simulated time per CPU-second of a store on openraft 0.9, under Squall, under turmoil and
+    /// with almost no simulator
     Turmoil,
     /// CPU time per operation of a raft-rs cluster, under Squall and under madsim, alone and with
     /// every core busy
@@ -52,6 +53,7 @@ impl Bench {
             Bench::Turmoil => {
                 external::enter_ecosystem(sh);
                 cmd!(sh, "cargo run --package ecosystem-turmoil").run()?;
+                cmd!(sh, "cargo run --package ecosystem-turmoil --example bare_loop").run()?;
             }
             Bench::Check => {
                 let squall = &prepare(sh)?;
