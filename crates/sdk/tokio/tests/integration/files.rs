@@ -408,7 +408,7 @@ fn record_lock_does_not_cover_another_file() {
             let file = File::create(node.data_dir().join(command.to_string()))?;
             // SAFETY: All zeros are a valid `flock`, which covers the whole file.
             let lock = libc::flock { l_type: libc::F_WRLCK as _, ..unsafe { std::mem::zeroed() } };
-            // Like redb, bypass libc's `fcntl`, so that the real descriptor gets the lock.
+            // Like redb, bypass libc's `fcntl`.
             // SAFETY: The pointer refers to a local variable.
             let result = unsafe {
                 libc::syscall(libc::SYS_fcntl, file.as_raw_fd(), command, &raw const lock)
@@ -444,7 +444,7 @@ fn raw_lock_does_not_outlive_close() {
     }
 
     let locks = script(async |node, log| {
-        // Like redb, bypass libc's functions, so that the real descriptor gets the lock.
+        // Like redb, bypass libc's functions.
         let record_lock = |file: &File, command: i32| {
             // SAFETY: All zeros are a valid `flock`, which covers the whole file.
             let lock = libc::flock { l_type: libc::F_WRLCK as _, ..unsafe { std::mem::zeroed() } };
@@ -467,6 +467,21 @@ fn raw_lock_does_not_outlive_close() {
         Ok(())
     });
     assert_eq!(locks.log(), ["(false, 0, 0)", "(false, 0, 0)", "(false, 0, 0)", "1"]);
+}
+
+#[test]
+#[expect(unsafe_code)]
+fn raw_flock_conflicts_with_another_description() {
+    let locks = script(async |node, log| {
+        let path = node.data_dir().join("file");
+        for file in &[File::create(&path)?, File::open(&path)?] {
+            let operation = libc::LOCK_EX | libc::LOCK_NB;
+            // SAFETY: The call has no pointers.
+            log.push(unsafe { libc::syscall(libc::SYS_flock, file.as_raw_fd(), operation) });
+        }
+        Ok(())
+    });
+    assert_eq!(locks.log()[..2], ["0", "-1"]);
 }
 
 #[test]

@@ -1,48 +1,36 @@
 //! The real descriptors that stand for simulated files.
 //!
 //! A system call that bypasses the overrides must fail instead of appearing to work. Reading,
-//! writing, syncing and mapping all fail on an unconnected socket. A directory has to be a real one
-//! for `fdopendir`, and `/proc` can't be modified.
+//! writing, syncing and mapping all fail on an unconnected socket. Only `fdopendir` needs a real
+//! directory, and gets `/proc`, which can't be modified.
 //!
-//! Each open file needs its own socket, because record locks succeed on it. Duplicates of one socket
-//! would share those locks with the files of other nodes, and of parallel runs.
+//! Each open file needs its own socket, because the locks that rustix takes without libc succeed on
+//! it. Duplicates of one socket would share those locks with the files of other nodes, and of parallel
+//! runs.
 //!
-//! Creating a socket is slow, so that of a closed file is reused. The overrides don't see everything
-//! that may have happened to it, so it is checked and reset first.
+//! Creating a socket is slow, so that of a closed file is reused. It may still have such a lock, but
+//! neither `flock` nor `F_SETLK` conflicts with an earlier lock on the same descriptor.
 
-use std::os::fd::{IntoRawFd, RawFd};
+use std::fs::File;
+use std::io;
+use std::os::fd::{AsRawFd, RawFd};
 use std::sync::{Mutex, MutexGuard, PoisonError};
-use std::{io, mem};
-
-/// The device and the inode number of a socket.
-type Identity = (libc::dev_t, libc::ino_t);
 
 /// A real descriptor that stands for a simulated file or directory. Dropping it doesn't close it.
 pub(in crate::process) struct Placeholder {
     fd: RawFd,
-    /// The identity of the socket, or `None` for a directory.
-    socket: Option<Identity>,
+    is_socket: bool,
 }
 
 impl Placeholder {
-    pub(in crate::process) fn open(is_dir: bool) -> io::Result<Placeholder> {
-        if is_dir {
-            let fd = std::fs::File::open("/proc")?.into_raw_fd();
-            return Ok(Placeholder { fd, socket: None });
-        }
-
-        // A second `close` of a file closes its spare socket, whose number may be another file's by now.
-        while let Some(spare) = spares().pop() {
-            if identify(spare.fd) == spare.socket {
-                release_locks(spare.fd);
-                return Ok(spare);
-            }
-        }
-
+    pub(in crate::process) fn open() -> io::Result<Placeholder> {
+        let spare = spares().pop();
         // SAFETY: The call has no preconditions.
-        match unsafe { libc::socket(libc::AF_UNIX, libc::SOCK_STREAM | libc::SOCK_CLOEXEC, 0) } {
+        let create =
+            || unsafe { libc::socket(libc::AF_UNIX, libc::SOCK_STREAM | libc::SOCK_CLOEXEC, 0) };
+        match spare.unwrap_or_else(create) {
             -1 => Err(io::Error::last_os_error()),
-            fd => Ok(Placeholder { fd, socket: identify(fd) }),
+            fd => Ok(Placeholder { fd, is_socket: true }),
         }
     }
 
@@ -50,38 +38,36 @@ impl Placeholder {
         self.fd
     }
 
+    /// Replaces the socket with a real directory, which keeps its number.
+    pub(in crate::process) fn become_directory(&mut self) -> io::Result<()> {
+        let directory = File::open("/proc")?;
+        // SAFETY: Both descriptors are open, and the second one belongs to this placeholder.
+        if unsafe { libc::dup3(directory.as_raw_fd(), self.fd, libc::O_CLOEXEC) } == -1 {
+            return Err(io::Error::last_os_error());
+        }
+        self.is_socket = false;
+        Ok(())
+    }
+
     /// Keeps the descriptor for a later file. Returns `false` if the caller must close it instead.
     pub(in crate::process) fn recycle(self) -> bool {
-        let is_socket = self.socket.is_some();
-        if is_socket {
-            spares().push(self);
+        if self.is_socket {
+            spares().push(self.fd);
         }
-        is_socket
+        self.is_socket
+    }
+
+    /// Rules out the reuse of a descriptor that is about to be closed for real.
+    ///
+    /// If a program closes a file twice, the second call closes its spare socket. Any other file may
+    /// then get that number.
+    pub(in crate::process) fn forget(fd: RawFd) {
+        spares().retain(|spare| *spare != fd);
     }
 }
 
-/// Returns the placeholders that no file uses at the moment.
-fn spares() -> MutexGuard<'static, Vec<Placeholder>> {
-    static SPARES: Mutex<Vec<Placeholder>> = Mutex::new(Vec::new());
+/// Returns the sockets that no file uses at the moment.
+fn spares() -> MutexGuard<'static, Vec<RawFd>> {
+    static SPARES: Mutex<Vec<RawFd>> = Mutex::new(Vec::new());
     SPARES.lock().unwrap_or_else(PoisonError::into_inner)
-}
-
-/// Returns the identity of the file that `fd` refers to, or `None` if it is closed.
-fn identify(fd: RawFd) -> Option<Identity> {
-    // SAFETY: The structure consists of integers, and the pointer refers to a local variable.
-    unsafe {
-        let mut status: libc::stat = mem::zeroed();
-        (libc::fstat(fd, &raw mut status) == 0).then_some((status.st_dev, status.st_ino))
-    }
-}
-
-/// Releases the locks of all three kinds, as a real `close` would have.
-fn release_locks(fd: RawFd) {
-    // SAFETY: All zeros are a valid `flock`, which covers the whole file.
-    unsafe {
-        let unlock = libc::flock { l_type: libc::F_UNLCK as _, ..mem::zeroed() };
-        libc::fcntl(fd, libc::F_SETLK, &raw const unlock);
-        libc::fcntl(fd, libc::F_OFD_SETLK, &raw const unlock);
-        libc::flock(fd, libc::LOCK_UN);
-    }
 }
