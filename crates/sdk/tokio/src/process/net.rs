@@ -96,8 +96,16 @@ impl Sockets {
         self.network.borrow().deadline()
     }
 
+    /// Returns whether the process has never opened a socket, as is usual if it uses Squall's RPCs.
+    fn are_unused(&self) -> bool {
+        self.descriptors_opened.get() == 0
+    }
+
     /// Returns whether `epoll` has anything to report.
     pub(super) fn has_events(&self) -> bool {
+        if self.are_unused() {
+            return false;
+        }
         self.wake_watches();
 
         // Put the connections without events to sleep, so that they cost nothing until they change.
@@ -182,6 +190,11 @@ impl Process {
 
     /// Advances the TCP stack to the machine's monotonic time `now`.
     pub(super) fn advance_network(&self, now: Nanos) {
+        // Even without a socket, the stack may have the connections of an earlier process.
+        if self.sockets.are_unused() && self.sockets.network.borrow_mut().advance_if_empty(now) {
+            return;
+        }
+
         // The stack is about to forget which of its connections have changed.
         self.sockets.wake_watches();
         self.with_network(|network| network.advance(now));
@@ -212,7 +225,7 @@ impl Thread {
 
     fn add_socket(&self, description: Rc<Description>) -> Result {
         let process = self.process();
-        let placeholder = Placeholder::open(false).map_err(|error| {
+        let placeholder = Placeholder::open().map_err(|error| {
             process.unsupported(&format!("cannot open another socket: {error}"))
         })?;
 
