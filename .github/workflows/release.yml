@@ -1,4 +1,4 @@
-# Pushing a tag such as v0.1.0 creates a draft release with prebuilt binaries.
+# Pushing a tag such as v0.2.0 creates a draft release with prebuilt binaries.
 name: release
 on:
   push:

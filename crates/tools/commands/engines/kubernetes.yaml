@@ -40,7 +40,7 @@ spec:
       terminationGracePeriodSeconds: 30
       containers:
         - name: sweep
-          image: registry.example/squall:0.1.0
+          image: registry.example/squall:0.2.0
           command:
             - squall
             - sweep
