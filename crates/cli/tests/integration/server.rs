@@ -575,6 +575,15 @@ fn failures_and_notes_of_the_trial_are_in_every_format_of_a_summary() {
     for summary in printed.iter().chain(&saved) {
         assert!(summary.contains("trial-start") && summary.contains("spin-loops"), "{summary}");
     }
+
+    // The page of a single run has the notes too, although its trace doesn't.
+    let result = crate::sweep::run(&tmp, "run s.toml --sut server:kv.toml --seed 1 --format json");
+    let account = &result.json()["details"]["account"];
+    assert!(account.to_string().contains("spin-loops"), "{result:?}");
+    let saved = std::fs::read_dir(tmp.path(".squall/runs")).unwrap().map(|run| run.unwrap().path());
+    let page = saved.filter_map(|run| std::fs::read_to_string(run.join("report.html")).ok()).next();
+    let page = crate::html_report::embedded_data(&page.expect("the failure has a page"));
+    assert_eq!(page["about"]["account"], *account);
 }
 
 #[test]

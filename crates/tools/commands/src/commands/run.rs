@@ -28,7 +28,7 @@ use squall::internal::verification;
 use squall_scenario::{Case, Requirement};
 use squall_simulator::RunReport;
 use squall_sweep::Divergence;
-use squall_trace::account::{Note, NoteKind};
+use squall_trace::account::{Account, Note, NoteKind};
 use squall_trace::{InconclusiveCause, Tally, TestVerdict, Verdict};
 
 use crate::args::{DetailArgs, OutputArgs, OverrideArgs};
@@ -164,8 +164,8 @@ pub(crate) fn run(args: &RunArgs, context: &Context) -> Result<u8, CommandError>
     let case = loaded.case.filter(|case| is_unchanged && case.seed == seed.value);
 
     // Run the seed. Verifying a failure takes as long again, so the user can read about it meanwhile.
-    let mut result = run_and_record(args, &mut run, case.as_ref(), loaded.is_custom, &cost)?;
-    result.account.extend(remarks.iter().map(|remark| Note::from_trial(remark)));
+    let mut result =
+        run_and_record(args, &mut run, case.as_ref(), loaded.is_custom, &remarks, &cost)?;
     let color = context.color.on_stdout();
     if args.output.result.format == Format::Human {
         output::print_result(&result.to_text(color))?;
@@ -219,12 +219,13 @@ fn load_scenario(args: &RunArgs, context: &Context) -> Result<LoadedScenario, Co
 }
 
 /// Simulates `run`, and records a failure, but doesn't verify it. `case` is the case that the run
-/// repeats without changes, if any. A server's run fills in `cost`.
+/// repeats without changes, if any. A server has the `remarks` of its trial, and its run fills in `cost`.
 fn run_and_record<'a>(
     args: &RunArgs,
     run: &'a mut PlannedRun,
     case: Option<&Case>,
     is_custom: bool,
+    remarks: &[String],
     cost: &OnceLock<String>,
 ) -> Result<RunResult<'a>, CommandError> {
     // Simulate the seed.
@@ -234,10 +235,14 @@ fn run_and_record<'a>(
     let wall = started.elapsed();
     logs::print_backtrace(&report);
 
+    let mut account = report.account();
+    account.extend(describe_unevaluated_keys(run, &report, is_custom));
+    account.extend(remarks.iter().map(|remark| Note::from_trial(remark)));
+
     // Save the trace of a run that went wrong, and explain any failure.
     let reproduce = invocation::reproduce_command(&args.scenario, run.plan.seed, &run.overrides)
         + &args.known_failures.to_flag();
-    let saved = gather_evidence(args.trace_output(), run, &report, recorded, &reproduce);
+    let saved = gather_evidence(args.trace_output(), run, &report, recorded, &reproduce, &account);
 
     // Only a failure is verified. If a rerun to record it has differed, the answer is already known.
     let verified = match report.verdict {
@@ -256,9 +261,6 @@ fn run_and_record<'a>(
     }
     let unmet = unmet_expectation(run, case, &report);
     tally.unmet += u64::from(unmet.is_some());
-
-    let mut account = report.account();
-    account.extend(describe_unevaluated_keys(run, &report, is_custom));
 
     Ok(RunResult {
         run,
@@ -287,6 +289,7 @@ fn gather_evidence(
     report: &RunReport,
     recorded: Recorded,
     reproduce: &str,
+    account: &Account,
 ) -> SavedFailure {
     let signature = report.verdict.signature();
     let expected = (report.hash, signature.as_ref());
@@ -315,7 +318,7 @@ fn gather_evidence(
     };
 
     match unsaved {
-        Some(unsaved) if is_saved => unsaved.save(report.hash, None, reproduce),
+        Some(unsaved) if is_saved => unsaved.save(report.hash, None, reproduce, Some(account)),
         Some(unsaved) => unsaved.explain(),
         None => SavedFailure::default(),
     }

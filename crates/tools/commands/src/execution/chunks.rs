@@ -181,7 +181,7 @@ impl<'a> ChunkRunner<'a> {
         let reproduce = format_reproduce_command(&self.manifest, &run.scenario, run.seed);
         let expected = (*hash, signature.as_ref());
         let saved = UnsavedTrace::rerun(&planned, expected)
-            .map(|unsaved| unsaved.save(expected.0, Some(files), &reproduce));
+            .map(|unsaved| unsaved.save(expected.0, Some(files), &reproduce, None));
         if let Some(saved) = &saved
             && signature.is_some()
         {

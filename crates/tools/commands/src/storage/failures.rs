@@ -6,6 +6,7 @@ use squall::internal::planned_run::PlannedRun;
 use squall::internal::recording::{BufferedRun, FailureSummary, Recording};
 use squall_report::why::ExplainTarget;
 use squall_trace::Signature;
+use squall_trace::account::Account;
 
 use crate::execution::record;
 use crate::storage::{html, saved_runs};
@@ -68,11 +69,15 @@ impl UnsavedTrace {
 
     /// Saves the trace and its HTML report at the `paths`, or else in a new directory for the run with
     /// this `hash`. A setup error gets no report. A file that can't be written is only a warning.
+    ///
+    /// The report shows the `account` of the whole result, if there is one. The trace's own lacks the
+    /// notes of a server's trial, and of any further simulations that have examined the run.
     pub(crate) fn save(
         self,
         hash: u64,
         paths: Option<FailureFiles>,
         reproduce: &str,
+        account: Option<&Account>,
     ) -> SavedFailure {
         let explained = self.explain();
 
@@ -97,6 +102,7 @@ impl UnsavedTrace {
             && let Some(mut input) =
                 self.recording.into_report(html::commands(&trace, Some(reproduce)))
         {
+            input.account = account.cloned().or(input.account);
             for (target, file) in pages {
                 // The rerun of a nondeterministic system may lack some of the violations.
                 if input.focus_on(&target).is_ok() {
