@@ -15,6 +15,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::sync::OnceLock;
 
+use clap::ValueEnum;
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
@@ -464,10 +465,10 @@ impl fmt::Display for Seeds {
 
 /// Selects the seeds that are rerun in a fresh process to check determinism. New failures are
 /// rerun under any policy.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, ValueEnum)]
 #[serde(rename_all = "kebab-case")]
 pub enum VerifyPolicy {
-    /// Rerun the first seed of every hundred in each scenario.
+    /// Rerun one in every hundred seeds.
     Sample,
     /// Rerun every seed.
     All,

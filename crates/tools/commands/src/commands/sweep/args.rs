@@ -39,7 +39,7 @@ pub(crate) struct ManifestContentArgs {
     /// Which seeds to rerun in a fresh process to check determinism: sample (1 in 100), all or
     /// none. A run whose trace is saved is rerun in any case.
     #[arg(long, value_name = "WHICH", default_value = "sample", hide_possible_values = true)]
-    pub(crate) verify: VerifyArg,
+    pub(crate) verify: VerifyPolicy,
     /// Make the workers misbehave on one seed, to test the sweep itself. HOW is abort, kill, hang,
     /// panic or differ.
     #[arg(long, value_name = "HOW:SEED", hide = true)]
@@ -68,27 +68,6 @@ impl ManifestContentArgs {
     pub(super) fn has_random_seed(&self) -> bool {
         let is_count = |seeds: &str| seeds.is_empty() || seeds.parse::<u64>().is_ok();
         self.seed.is_none() && self.seeds.as_deref().is_none_or(is_count)
-    }
-}
-
-/// The value of `--verify`.
-#[derive(Clone, Copy, Debug, ValueEnum)]
-pub(crate) enum VerifyArg {
-    /// Rerun one in every hundred seeds.
-    Sample,
-    /// Rerun every seed.
-    All,
-    /// Rerun only new failures.
-    None,
-}
-
-impl From<VerifyArg> for VerifyPolicy {
-    fn from(verify: VerifyArg) -> Self {
-        match verify {
-            VerifyArg::Sample => VerifyPolicy::Sample,
-            VerifyArg::All => VerifyPolicy::All,
-            VerifyArg::None => VerifyPolicy::None,
-        }
     }
 }
 

@@ -103,8 +103,7 @@ pub(crate) fn manifest(
     WorkerFault::parse(what.worker_fault.as_deref()).map_err(CommandError::bad_input)?;
 
     let program = BinaryInfo { command: invocation::command_name(), version, build: build_id()? };
-    let verify = what.verify.into();
-    let mut manifest = SweepManifest::new(&program, planned, &set, seeds, what.chunk, verify)
+    let mut manifest = SweepManifest::new(&program, planned, &set, seeds, what.chunk, what.verify)
         .map_err(CommandError::bad_input)?;
     manifest.worker_fault = what.worker_fault.clone();
     manifest.known_failures = what.known_failures.path().map(str::to_owned);
@@ -133,7 +132,7 @@ pub(super) fn outline(what: &ManifestContentArgs) -> Result<SweepManifest, Comma
     let program = BinaryInfo { command: invocation::command_name(), version, build: String::new() };
 
     let (seeds, _) = seeds(what)?;
-    SweepManifest::new(&program, scenarios, &set, seeds, what.chunk, what.verify.into())
+    SweepManifest::new(&program, scenarios, &set, seeds, what.chunk, what.verify)
         .map_err(CommandError::bad_input)
 }
 
