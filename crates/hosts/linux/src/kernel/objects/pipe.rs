@@ -226,7 +226,7 @@ pub(crate) struct Fifos(BTreeMap<InodeId, Weak<RefCell<Pipe>>>);
 impl Fifos {
     fn pipe(&mut self, inode: InodeId) -> Rc<RefCell<Pipe>> {
         self.0.retain(|_, pipe| pipe.strong_count() > 0);
-        let pipe = self.0.get(&inode).and_then(Weak::upgrade).unwrap_or_else(Pipe::new);
+        let pipe = self.0.get(&inode).and_then(Weak::upgrade).unwrap_or_default();
         self.0.insert(inode, Rc::downgrade(&pipe));
         pipe
     }
