@@ -21,6 +21,7 @@ fn single_node_directory_is_rejected_by_a_new_cluster() {
     cluster.nodes.iter_mut().for_each(Node::start);
     assert_eq!(cluster.node_mut(1).wait().code(), Some(1));
     assert!(cluster.node(1).log().contains("bootstrap another data directory to join them"));
+    eventually("the third node listens", || cluster.node(3).get("/v1/status").status == 200);
     assert_eq!(cluster.node(3).get("/old").status, 503);
 
     // The remedy in the error message works.
