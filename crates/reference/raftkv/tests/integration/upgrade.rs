@@ -25,7 +25,12 @@ fn cluster_id(node: &Node) -> String {
 
 #[test]
 fn frozen_directories_open_whole() {
-    let frozen = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/frozen/format-5");
+    open_frozen("format-5", "93806a59bc9a678a");
+    open_frozen("founders", "9e6704521777b12d");
+}
+
+fn open_frozen(folder: &str, expected_id: &str) {
+    let frozen = Path::new(env!("CARGO_MANIFEST_DIR")).join("tests/frozen").join(folder);
     let keys = fs::read_to_string(frozen.join("keys.txt")).unwrap();
     let keys: Vec<String> = keys.lines().map(str::to_owned).collect();
 
@@ -42,7 +47,7 @@ fn frozen_directories_open_whole() {
     for node in &cluster.nodes {
         eventually("the node serves", || listing(node).is_some());
         assert_eq!(listing(node).unwrap(), keys);
-        assert_eq!(cluster_id(node), "93806a59bc9a678a");
+        assert_eq!(cluster_id(node), expected_id);
         assert_eq!(node.count_in_log("snapshot installed"), 0, "its own files must be enough");
     }
 
