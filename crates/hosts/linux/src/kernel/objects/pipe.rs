@@ -27,7 +27,6 @@ impl Side {
     }
 }
 
-#[derive(Default)]
 struct Pipe {
     /// The inode number, which is the ID of one of the pipe's descriptions.
     id: OnceCell<u64>,
@@ -42,7 +41,15 @@ struct Pipe {
 
 impl Pipe {
     fn new() -> Rc<RefCell<Pipe>> {
-        Rc::new(RefCell::new(Pipe { capacity: DEFAULT_CAPACITY, ..Pipe::default() }))
+        Rc::new(RefCell::new(Pipe {
+            id: OnceCell::new(),
+            bytes: VecDeque::new(),
+            capacity: DEFAULT_CAPACITY,
+            readers: Side::default(),
+            writers: Side::default(),
+            read_edges: 0,
+            write_edges: 0,
+        }))
     }
 
     fn room(&self) -> usize {
@@ -226,7 +233,7 @@ pub(crate) struct Fifos(BTreeMap<InodeId, Weak<RefCell<Pipe>>>);
 impl Fifos {
     fn pipe(&mut self, inode: InodeId) -> Rc<RefCell<Pipe>> {
         self.0.retain(|_, pipe| pipe.strong_count() > 0);
-        let pipe = self.0.get(&inode).and_then(Weak::upgrade).unwrap_or_default();
+        let pipe = self.0.get(&inode).and_then(Weak::upgrade).unwrap_or_else(Pipe::new);
         self.0.insert(inode, Rc::downgrade(&pipe));
         pipe
     }
