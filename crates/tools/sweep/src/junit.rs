@@ -5,7 +5,7 @@
 
 use quick_junit::{NonSuccessKind, Property, Report, TestCase, TestCaseStatus, TestSuite};
 use squall_scenario::RecoveryBounds;
-use squall_trace::CheckId;
+use squall_trace::{CheckId, TestVerdict};
 
 use crate::format::format_count;
 use crate::problems::{Problem, missing_work, setup_error};
@@ -67,7 +67,7 @@ fn scenario_suite(
         cases.push(test_case(RECOVERY, class, RecoveryBounds::FAILURE_SIGNATURE, &slow));
     }
     for point in &scenario.require {
-        cases.push(coverage_case(point, scenario));
+        cases.push(coverage_case(summary, point, scenario));
     }
 
     let mut inconclusive = setup_errors(summary, scenario);
@@ -121,16 +121,23 @@ fn check_case(
 }
 
 /// Builds the test case for a required coverage point.
-fn coverage_case(point: &String, scenario: &ScenarioSummary) -> TestCase {
+fn coverage_case(summary: &SweepSummary, point: &String, scenario: &ScenarioSummary) -> TestCase {
+    let name = format!("coverage {point}");
     let mut found = Vec::new();
     if scenario.unreached.contains(point) {
         let runs = format_count(scenario.run, "run", "runs");
         let needs = scenario.unreachable.get(point);
         let needs = needs.map_or(String::new(), |need| format!("; it needs {need}"));
-        found.push(format!("{point} was not reached in {runs}{needs}"));
+        let message = format!("{point} was not reached in {runs}{needs}");
+
+        // Failed or missing runs explain the gap, so the other reports don't count it either.
+        if summary.verdict != TestVerdict::Untested {
+            return skipped_case(&name, &scenario.name, &message);
+        }
+        found.push(message);
     }
 
-    test_case(&format!("coverage {point}"), &scenario.name, summary::NOT_REACHED, &found)
+    test_case(&name, &scenario.name, summary::NOT_REACHED, &found)
 }
 
 /// Returns a message for each setup error that has ended runs of `scenario`.

@@ -398,7 +398,8 @@ impl ScenarioSummary {
     /// did, or if there were no runs.
     #[must_use]
     pub fn untested_check_message(&self, check: &str) -> Option<String> {
-        if self.tested.checks.get(check) != Some(&0) || self.run == 0 {
+        // A check that doesn't apply to the system isn't listed at all.
+        if self.tested.checks.get(check).is_some_and(|runs| *runs > 0) || self.run == 0 {
             return None;
         }
         Some(format!(

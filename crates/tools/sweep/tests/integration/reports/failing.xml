@@ -1,6 +1,6 @@
 <?xml version="1.0" encoding="UTF-8"?>
-<testsuites name="squall" tests="18" skipped="4" failures="4" errors="0">
-    <testsuite name="chaos (raft-rs)" tests="8" skipped="2" errors="0" failures="2">
+<testsuites name="squall" tests="18" skipped="5" failures="3" errors="0">
+    <testsuite name="chaos (raft-rs)" tests="8" skipped="3" errors="0" failures="1">
         <properties>
             <property name="seeds" value="0..10000"/>
             <property name="runs" value="10000"/>
@@ -16,7 +16,7 @@
         <testcase name="sut" classname="chaos"/>
         <testcase name="coverage two-leaders-at-once" classname="chaos"/>
         <testcase name="coverage joint-survives-leader" classname="chaos">
-            <failure message="joint-survives-leader was not reached in 10,000 runs" type="coverage/not-reached">joint-survives-leader was not reached in 10,000 runs</failure>
+            <skipped message="joint-survives-leader was not reached in 10,000 runs"/>
         </testcase>
         <testcase name="decided" classname="chaos">
             <failure message="1 run: the budget &lt;img src=x&gt; | was spent" type="inconclusive">1 run: the budget &lt;img src=x&gt; | was spent

@@ -191,12 +191,24 @@ fn junit_report_parses_with_expected_statuses() {
     };
     let failed = |suite| named(suite, |status| matches!(status, TestCaseStatus::NonSuccess { .. }));
     let skipped = |suite| named(suite, |status| matches!(status, TestCaseStatus::Skipped { .. }));
-    assert_eq!(skipped(0), ["election-safety", "lease"]);
+    assert_eq!(skipped(0), ["election-safety", "lease", "coverage joint-survives-leader"]);
     assert_eq!(skipped(2), [""; 0]);
-    assert_eq!(failed(0), ["coverage joint-survives-leader", "decided"]);
+    assert_eq!(failed(0), ["decided"]);
     assert_eq!(failed(1), ["linearizable", "simulator"]);
     assert_eq!(failed(2), [""; 0]);
-    assert_eq!(report.failures, 4);
+    assert_eq!(report.failures, 3);
+}
+
+#[test]
+fn junit_fails_missed_coverage_if_nothing_explains_it() {
+    assert!(render_junit(&untested(), &CHECKS).contains(r#"type="coverage/not-reached""#));
+}
+
+#[test]
+fn junit_skips_a_check_that_no_run_has_listed() {
+    let is_skipped = |check| render_junit(&passing(), &[check]).contains("had nothing to verify");
+    assert!(is_skipped("log-matching"));
+    assert!(!is_skipped("linearizable"));
 }
 
 #[test]
