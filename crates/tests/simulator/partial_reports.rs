@@ -11,6 +11,7 @@ use squall_system::{
     BootContext, Contract, Effect, EntryFingerprint, Halt, Nanos, NodeSet, NodeStatus, RaftEvent,
     RaftEventKind, RaftEventKinds, System,
 };
+use squall_trace::account::NoteKind;
 use squall_trace::{Event, EventKind, Verdict};
 
 type Message = <RaftNode as System>::Message;
@@ -211,6 +212,21 @@ fn system_that_reports_only_applied_indexes_passes_across_restarts() {
     assert!(report.counters.entries().iter().all(|(name, _)| *name != "elections"));
     assert!(report.undetectable.iter().any(|signature| signature == "apply-order/gap"));
     assert!(report.undetectable.iter().all(|signature| signature != "apply-order/again"));
+}
+
+#[test]
+fn account_ranks_the_checks_that_lack_events() {
+    let kind_of = |kinds: RaftEventKinds, text: &str| {
+        let account = Reticent::run(&plan("steady", 0), &Vec::from_iter(kinds.iter())).account();
+        account.notes.iter().find(|note| note.text.contains(text)).map(|note| note.kind)
+    };
+    let forgetful =
+        RaftEventKinds::CORE.difference(RaftEventKinds::of(&[RaftEventKind::Persisted]));
+
+    assert_eq!(kind_of(forgetful, "without `persisted`"), Some(NoteKind::CheckOff));
+    assert_eq!(kind_of(forgetful, "too few Raft events"), Some(NoteKind::CheckOff));
+    assert_eq!(kind_of(RaftEventKinds::CORE, "without `persisted`"), None);
+    assert_eq!(kind_of(RaftEventKinds::CORE, "too few Raft events"), Some(NoteKind::Minor));
 }
 
 #[test]

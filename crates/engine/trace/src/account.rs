@@ -17,6 +17,8 @@ use std::fmt;
 
 use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
+use squall_system::RaftEventKind::{Persisted, Recovered};
+use squall_system::RaftEventKinds;
 
 pub use self::observations::{Observation, ObservationTotals};
 pub use self::totals::{CheckTotals, Extent, ScenarioTotals, add_counts, merge_maps};
@@ -100,6 +102,20 @@ impl Note {
         Note::list(NoteKind::Relaxed, "without `events`, these entries hide other bugs", names)
     }
 
+    /// Names the rules that need both `persisted` and `recovered`, although their checks don't, unless
+    /// the system has `reported` those.
+    #[must_use]
+    pub fn unchecked_restarts(reported: RaftEventKinds) -> Option<Self> {
+        let missing = match (reported.contains(Persisted), reported.contains(Recovered)) {
+            (true, true) => return None,
+            (true, false) => "`recovered`",
+            (false, true) => "`persisted`",
+            (false, false) => "`persisted` and `recovered`",
+        };
+        let rules = "spec/sync-skipped is off, and so is term-monotonic across a restart";
+        Some(Note::sentence(NoteKind::CheckOff, format!("without {missing}, {rules}")))
+    }
+
     /// Creates a note from a remark of a server's trial.
     #[must_use]
     pub fn from_trial(remark: &str) -> Self {
@@ -154,9 +170,10 @@ impl Account {
         scenarios.iter().for_each(|scenario| sum.add(scenario));
 
         let mut account = Account { held: sum.held_checks(), notes: Vec::new() };
-        account.extend(sum.notes_on_all_runs());
+        // Among the notes of one kind, a limit of the test precedes what these runs happened to miss.
         account.extend(observations::describe(&sum, scenarios));
         account.extend(scenarios.iter().flat_map(|scenario| scenario.own_notes(&sum)));
+        account.extend(sum.notes_on_all_runs());
 
         // A gap in the testing casts doubt on a pass. If every run has failed, there is none to doubt,
         // and the failures have probably caused the gaps.

@@ -6,8 +6,8 @@ use squall_checker::checks_enabled_by;
 use squall_history::Outcome;
 use squall_subprocess::raft_event_name;
 use squall_system::RaftEventKind::{
-    Append, Apply, Commit, Compact, Conf, LeaseRefused, Persisted, Proposed, Read, Recovered, Role,
-    SnapshotInstalled, SnapshotTaken, Truncate, Vote,
+    Append, Apply, Commit, Conf, LeaseRefused, Persisted, Proposed, Read, Recovered, Role,
+    SnapshotInstalled, SnapshotTaken, Vote,
 };
 use squall_system::{NodeId, NodeSet, Output, RaftEvent, RaftEventKinds as Kinds};
 use squall_trace::{CheckId, Event, EventKind, HealthCheck};
@@ -15,22 +15,6 @@ use squall_trace::{CheckId, Event, EventKind, HealthCheck};
 /// The kinds that a server can report. The remaining kinds refer to a request by an ID that it never sees.
 pub(crate) const REPORTABLE: Kinds =
     Kinds::ALL.difference(Kinds::of(&[Read, Proposed, LeaseRefused]));
-
-/// The kinds that enable every check in full.
-const COMPLETE: Kinds = Kinds::of(&[
-    Role,
-    Vote,
-    Recovered,
-    Persisted,
-    Append,
-    Truncate,
-    Commit,
-    Conf,
-    Apply,
-    SnapshotInstalled,
-    SnapshotTaken,
-    Compact,
-]);
 
 /// The fields that a server may leave out or fill with a constant, as the trial has seen them.
 #[derive(Default)]
@@ -183,7 +167,6 @@ impl DeclaredEvents {
 
         let mut notes: Vec<String> = fields.gaps().into_iter().map(str::to_owned).collect();
         notes.extend(self.describe_enabled_checks());
-        notes.extend(self.describe_unchecked_restarts());
         if notes.is_empty() {
             // The trial is short, so it has rarely seen a snapshot.
             let has_seen_all = fields.has_snapshot_digest && fields.has_installed_digest;
@@ -193,22 +176,10 @@ impl DeclaredEvents {
         notes
     }
 
-    /// Names the rules that need both `persisted` and `recovered`, although their checks don't.
-    pub(crate) fn describe_unchecked_restarts(self) -> Option<String> {
-        let missing = Kinds::of(&[Persisted, Recovered]).difference(self.listed);
-        if missing.is_empty() {
-            return None;
-        }
-        Some(format!(
-            "without {}, spec/sync-skipped is off, and so is term-monotonic across a restart",
-            quoted_names(missing)
-        ))
-    }
-
     /// Names the checks that the listed kinds enable, unless no kind is missing.
     fn describe_enabled_checks(self) -> Option<String> {
         let available = self.available();
-        if COMPLETE.difference(available).is_empty() {
+        if Kinds::CORE.difference(available).is_empty() {
             return None;
         }
 

@@ -118,9 +118,7 @@ impl Server {
         }
 
         // A node that forgets its term or skips a sync would pass, which is the gravest gap.
-        let restarts = events.describe_unchecked_restarts();
-        let mut notes =
-            Vec::from_iter(restarts.map(|text| Note::sentence(NoteKind::CheckOff, text)));
+        let mut notes = Vec::from_iter(Note::unchecked_restarts(events.listed));
 
         let heading = "`raft-events` lacks the events for";
         notes.extend(Note::list(NoteKind::CheckOff, heading, events.disabled_checks()));

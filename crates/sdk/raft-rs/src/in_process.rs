@@ -7,32 +7,15 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 
 use raft::eraftpb::{Entry, EntryType};
 use raft::{RawNode, StateRole, Storage};
-use squall_system::RaftEventKind::{
-    Append, Apply, Commit, Compact, Conf, Persisted, Recovered, SnapshotInstalled, SnapshotTaken,
-    Truncate, Vote,
-};
 use squall_system::{
-    Digest, EntryFingerprint, EntryKind, NodeSet, NodeStatus, RaftEvent, RaftEventKind,
-    RaftEventKinds, RaftStatus, Role,
+    Digest, EntryFingerprint, EntryKind, NodeSet, NodeStatus, RaftEvent, RaftEventKinds,
+    RaftStatus, Role,
 };
 
 use crate::observer::{Event, Observer, Sink, Violation};
 
 /// The kinds of Raft event that an [`Observer`] reports, for use in a contract.
-pub const RAFT_EVENTS: RaftEventKinds = RaftEventKinds::of(&[
-    Recovered,
-    RaftEventKind::Role,
-    Vote,
-    Append,
-    Truncate,
-    Persisted,
-    Commit,
-    Apply,
-    Conf,
-    SnapshotTaken,
-    SnapshotInstalled,
-    Compact,
-]);
+pub const RAFT_EVENTS: RaftEventKinds = RaftEventKinds::CORE;
 
 /// Creates an observer for a new node, which passes its events to `emit`. Also returns a handle to the
 /// status and the log that those events describe.

@@ -329,6 +329,18 @@ raft_events!(event_kinds);
 pub struct RaftEventKinds(u32);
 
 impl RaftEventKinds {
+    /// The kinds that describe elections, the log, the members and snapshots. The others are about
+    /// optional features, such as leases and transfers of leadership.
+    pub const CORE: Self = {
+        use RaftEventKind::{
+            Append, Apply, Commit, Compact, Conf, Persisted, Recovered, Role, SnapshotInstalled,
+            SnapshotTaken, Truncate, Vote,
+        };
+        let state = Self::of(&[Recovered, Role, Vote, Persisted, Conf]);
+        let log = Self::of(&[Append, Truncate, Commit, Apply]);
+        state.union(log).union(Self::of(&[SnapshotTaken, SnapshotInstalled, Compact]))
+    };
+
     /// The empty set.
     pub const NONE: Self = RaftEventKinds(0);
 

@@ -6,10 +6,7 @@
 
 use std::time::Duration;
 
-use squall_system::RaftEventKind::{
-    Append, Apply, Commit, Compact, Conf, Persisted, Recovered, Role, SnapshotInstalled,
-    SnapshotTaken, Truncate, Vote,
-};
+use squall_system::RaftEventKind::{Compact, SnapshotTaken};
 use squall_system::server_contract::ServerContract;
 use squall_system::{Contract, Nanos, RaftEventKinds, SettingsSupport, Support};
 
@@ -47,24 +44,11 @@ impl Observer {
     /// ```
     #[must_use]
     pub fn contract(self, election_timeout: Duration) -> Contract {
-        const COMMON: RaftEventKinds = RaftEventKinds::of(&[
-            Recovered,
-            Role,
-            Vote,
-            Append,
-            Truncate,
-            Persisted,
-            Commit,
-            Apply,
-            Conf,
-            SnapshotInstalled,
-        ]);
+        const OPTIONAL_HOOKS: RaftEventKinds = RaftEventKinds::of(&[SnapshotTaken, Compact]);
 
         let (raft_events, snapshot_every) = match self {
-            Observer::Openraft => {
-                (COMMON.union(RaftEventKinds::of(&[SnapshotTaken, Compact])), Support::Honored)
-            }
-            Observer::RaftRs => (COMMON, Support::Unknown),
+            Observer::Openraft => (RaftEventKinds::CORE, Support::Honored),
+            Observer::RaftRs => (RaftEventKinds::CORE.difference(OPTIONAL_HOOKS), Support::Unknown),
         };
         let nanos = Nanos::try_from(election_timeout.as_nanos()).unwrap_or(Nanos::MAX);
         let election_timeout = Support::Fixed(nanos);

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use squall_checker::liveness::LivenessNote;
 use squall_scenario::Scenario;
-use squall_system::{Capabilities, ReadMode};
+use squall_system::{Contract, RaftEventKinds, ReadMode, RestartContract, Support};
 use squall_trace::account::{
     Account, CheckTotals, Extent, Note, NoteKind, Observation, ObservationTotals, ScenarioTotals,
 };
@@ -39,12 +39,20 @@ pub struct RunSetup {
 }
 
 impl RunSetup {
-    /// Describes a run of `scenario`, which has been restricted to the system's `capabilities`.
-    pub(super) fn new(scenario: &Scenario, seed: u64, capabilities: Capabilities) -> Self {
+    /// Describes a run of `scenario`, which has been restricted to the system's `contract`.
+    pub(super) fn new(
+        scenario: &Scenario,
+        seed: u64,
+        contract: &Contract,
+        reported: RaftEventKinds,
+    ) -> Self {
         let settings = scenario.node_settings();
+        // A server can't be told to take snapshots, but most do.
+        let may_snapshot =
+            contract.server.is_black_box || contract.settings.snapshot_every != Support::Unknown;
         let optional_checks = [
             (CheckId::Lease, settings.read_mode == ReadMode::Lease),
-            (CheckId::SnapshotPrefix, settings.portable.snapshot_every > 0),
+            (CheckId::SnapshotPrefix, may_snapshot && settings.portable.snapshot_every > 0),
             (CheckId::ExactlyOnce, scenario.workload.sessions),
             // These need a fault, and a fault without effect gets its own note.
             (CheckId::ConfigSafety, false),
@@ -57,6 +65,12 @@ impl RunSetup {
         let mut limits = Vec::from_iter(describe_mild_power_failures(scenario));
         limits.extend(Note::broad_known_failures(broad.map(|entry| &entry.name)));
 
+        // A server gets this note from its description.
+        let is_durable = contract.restart == RestartContract::Durable;
+        if !reported.is_empty() && is_durable && !contract.server.is_black_box {
+            limits.extend(Note::unchecked_restarts(reported));
+        }
+
         RunSetup {
             scenario: scenario.name.clone(),
             seed,
@@ -64,7 +78,7 @@ impl RunSetup {
             unused_checks: unused.map(|(check, _)| check).collect(),
             limits,
             workarounds: Vec::new(),
-            why_answers_are_unchecked: (!capabilities.always_replies)
+            why_answers_are_unchecked: (!contract.capabilities.always_replies)
                 .then_some("the system does not declare `always-replies`"),
         }
     }
@@ -122,8 +136,12 @@ impl RunReport {
 
     fn check_totals(&self) -> CheckTotals {
         let mut totals = CheckTotals { limits: self.setup.limits.clone(), ..Default::default() };
+
+        // The events beyond the core are about features that the system may not have.
+        let has_core = self.raft_events.contains_all(RaftEventKinds::CORE);
+        let kind = if has_core { NoteKind::Minor } else { NoteKind::CheckOff };
         let heading = "not tested (too few Raft events)";
-        totals.limits.extend(Note::list(NoteKind::CheckOff, heading, &self.undetectable));
+        totals.limits.extend(Note::list(kind, heading, &self.undetectable));
 
         for &(check, was_tested) in &self.tested {
             totals.checks.insert(check.to_owned(), was_tested.into());

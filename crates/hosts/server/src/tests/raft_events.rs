@@ -568,10 +568,7 @@ fn advice_names_the_enabled_checks() {
     assert_eq!(advice(""), [""; 0]);
     assert_eq!(
         advice("raft-events = ['role', 'recovered']"),
-        [
-            "the events enable election-safety, term-monotonic",
-            "without `persisted`, spec/sync-skipped is off, and so is term-monotonic across a restart"
-        ]
+        ["the events enable election-safety, term-monotonic"]
     );
 }
 
