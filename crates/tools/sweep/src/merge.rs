@@ -15,10 +15,10 @@ use crate::manifest::{ManifestScenario, SweepManifest};
 use crate::record::{ChunkFooter, ChunkRecord, add_digests};
 use crate::record_set::RecordSet;
 use crate::recovery::RecoveryStats;
-use crate::run_record::{RESULT_FORMAT_VERSION, RunId, RunRecord};
+use crate::run_record::{MAX_EXAMPLE_RUNS, RESULT_FORMAT_VERSION, RunId, RunRecord};
 use crate::summary::{
-    ChunkStatus, InconclusiveGroup, KnownFailureCount, MAX_EXAMPLE_RUNS, NondeterministicRun,
-    ScenarioSummary, SetupErrorGroup, SweepSummary,
+    ChunkStatus, InconclusiveGroup, KnownFailureCount, NondeterministicRun, ScenarioSummary,
+    SetupErrorGroup, SweepSummary,
 };
 use crate::text::format_reproduce_command;
 use crate::triage::Triage;

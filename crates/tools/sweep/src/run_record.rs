@@ -13,7 +13,9 @@ use squall_trace::{
     CheckId, Circumstance, Question, Signature, Status, Tally, TestVerdict, Verdict, Violation,
 };
 
-use crate::summary::MAX_EXAMPLE_RUNS;
+/// The maximum number of example runs to list for each failure signature, and for each reason that
+/// runs were inconclusive.
+pub(crate) const MAX_EXAMPLE_RUNS: usize = 4;
 
 /// The format version of run records, and of a sweep's manifest, chunks and summary. A manifest with a
 /// different major version is rejected.

@@ -14,10 +14,6 @@ use crate::record::{CounterDistribution, CoverageTotals};
 use crate::recovery::{AvailabilityStats, RecoveryStats, SlowestRun};
 use crate::run_record::{Divergence, RunId, schema_for};
 
-/// The maximum number of example runs to list for each failure signature, and for each reason that
-/// runs were inconclusive.
-pub const MAX_EXAMPLE_RUNS: usize = 4;
-
 /// The failure signature reported when a scenario expects a failure, but no seed produced it.
 pub(crate) const MISSED: &str = "expected/missed";
 

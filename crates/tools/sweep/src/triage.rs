@@ -20,8 +20,8 @@ use squall_trace::{CheckCategory, Circumstance, Signature, Status, Wording};
 
 use crate::format::wrap_text;
 use crate::manifest::{ManifestScenario, SweepManifest};
-use crate::run_record::{RunId, RunRecord, ViolationRecord, name_runs};
-use crate::summary::{FailureGroup, MAX_EXAMPLE_RUNS, MessageGroup, SweepSummary, groups_to_trace};
+use crate::run_record::{MAX_EXAMPLE_RUNS, RunId, RunRecord, ViolationRecord, name_runs};
+use crate::summary::{FailureGroup, MessageGroup, SweepSummary, groups_to_trace};
 use crate::text::{advise_longer_deadline, format_explain_command, format_reproduce_command};
 
 /// The most characters in the suggested name of an entry.
