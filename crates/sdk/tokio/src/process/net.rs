@@ -165,9 +165,7 @@ impl Sockets {
     /// Releases the real descriptors of the sockets that a process has leaked, once none of its threads
     /// can run.
     pub(super) fn release_descriptors(&self) {
-        for descriptor in self.descriptors.take().into_values() {
-            descriptor.placeholder.recycle();
-        }
+        self.descriptors.take().into_values().for_each(|open| open.placeholder.reclaim());
     }
 }
 

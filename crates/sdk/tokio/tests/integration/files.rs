@@ -508,6 +508,44 @@ fn closing_a_file_twice_does_not_affect_later_files() {
     assert_eq!(closes.log(), ["(true, 3, 1)"]);
 }
 
+#[test]
+fn descriptor_of_a_leaked_file_is_reused_after_a_crash() {
+    if !is_alone() {
+        return;
+    }
+
+    let leaks = script(async |node, log| {
+        let file = File::create(node.data_dir().join("file"))?;
+        log.push(file.as_raw_fd());
+        std::mem::forget(file);
+        std::future::pending().await
+    });
+    let numbers = leaks.fault(POWER_FAILURE).run().log;
+    assert_eq!(numbers[0], numbers[1]);
+}
+
+#[test]
+fn leaked_file_that_is_closed_outside_the_node_is_not_reused() {
+    static KEPT: Mutex<Vec<File>> = Mutex::new(Vec::new());
+    if !is_alone() {
+        return;
+    }
+
+    let keeps = script(async |node, log| {
+        let file = File::create(node.data_dir().join("file"))?;
+        log.push(file.as_raw_fd());
+        KEPT.lock().unwrap().push(file);
+        Ok(())
+    });
+    let first = keeps.log().remove(0);
+
+    // Real files take the numbers that have become free.
+    KEPT.lock().unwrap().clear();
+    let real = Vec::from_iter((0..16).map(|_| File::open("/dev/zero").unwrap()));
+    assert!(real.iter().any(|file| file.as_raw_fd().to_string() == first));
+    assert_ne!(keeps.log()[0], first);
+}
+
 /// A C++ engine such as RocksDB joins its threads in a static destructor.
 #[test]
 #[expect(unsafe_code)]

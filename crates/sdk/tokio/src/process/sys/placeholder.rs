@@ -16,6 +16,9 @@ use std::io;
 use std::os::fd::{AsRawFd, RawFd};
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
+/// The device and the inode number of a socket.
+type Identity = (libc::dev_t, libc::ino_t);
+
 /// A real descriptor that stands for a simulated file or directory. Dropping it doesn't close it.
 pub(in crate::process) struct Placeholder {
     fd: RawFd,
@@ -24,11 +27,14 @@ pub(in crate::process) struct Placeholder {
 
 impl Placeholder {
     pub(in crate::process) fn open() -> io::Result<Placeholder> {
-        let spare = spares().pop();
+        while let Some((fd, leaked_as)) = spares().pop() {
+            if leaked_as.is_none() || leaked_as == identify(fd) {
+                return Ok(Placeholder { fd, is_socket: true });
+            }
+        }
+
         // SAFETY: The call has no preconditions.
-        let create =
-            || unsafe { libc::socket(libc::AF_UNIX, libc::SOCK_STREAM | libc::SOCK_CLOEXEC, 0) };
-        match spare.unwrap_or_else(create) {
+        match unsafe { libc::socket(libc::AF_UNIX, libc::SOCK_STREAM | libc::SOCK_CLOEXEC, 0) } {
             -1 => Err(io::Error::last_os_error()),
             fd => Ok(Placeholder { fd, is_socket: true }),
         }
@@ -52,9 +58,17 @@ impl Placeholder {
     /// Keeps the descriptor for a later file. Returns `false` if the caller must close it instead.
     pub(in crate::process) fn recycle(self) -> bool {
         if self.is_socket {
-            spares().push(self.fd);
+            spares().push((self.fd, None));
         }
         self.is_socket
+    }
+
+    /// Keeps the descriptor of a file that a process has leaked. A destructor may yet close it outside
+    /// the simulation, so its identity is checked before the next use.
+    pub(in crate::process) fn reclaim(self) {
+        if let Some(identity) = identify(self.fd).filter(|_| self.is_socket) {
+            spares().push((self.fd, Some(identity)));
+        }
     }
 
     /// Rules out the reuse of a descriptor that is about to be closed for real.
@@ -62,12 +76,21 @@ impl Placeholder {
     /// If a program closes a file twice, the second call closes its spare socket. Any other file may
     /// then get that number.
     pub(in crate::process) fn forget(fd: RawFd) {
-        spares().retain(|spare| *spare != fd);
+        spares().retain(|(spare, _)| *spare != fd);
     }
 }
 
-/// Returns the sockets that no file uses at the moment.
-fn spares() -> MutexGuard<'static, Vec<RawFd>> {
-    static SPARES: Mutex<Vec<RawFd>> = Mutex::new(Vec::new());
+/// Returns the sockets that no file uses at the moment, with the identity of each leaked one.
+fn spares() -> MutexGuard<'static, Vec<(RawFd, Option<Identity>)>> {
+    static SPARES: Mutex<Vec<(RawFd, Option<Identity>)>> = Mutex::new(Vec::new());
     SPARES.lock().unwrap_or_else(PoisonError::into_inner)
+}
+
+/// Returns the identity of the file that `fd` refers to, or `None` if it is closed.
+fn identify(fd: RawFd) -> Option<Identity> {
+    // SAFETY: The structure consists of integers, and the pointer refers to a local variable.
+    unsafe {
+        let mut status: libc::stat = std::mem::zeroed();
+        (libc::fstat(fd, &raw mut status) == 0).then_some((status.st_dev, status.st_ino))
+    }
 }
